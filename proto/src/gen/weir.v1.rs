@@ -1853,8 +1853,10 @@ pub struct PolicyEffect {
 pub struct Queue {
     /// The known flags and arguments as text. Later declarations must have the same.
     #[prost(map = "string, string", tag = "1")]
-    pub arguments:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub arguments: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// The queue is deleted when its last consumer leaves.
     #[prost(bool, tag = "2")]
     pub auto_delete: bool,
@@ -2489,8 +2491,10 @@ pub struct QueueDefinition {
     /// `x-message-ttl`. An unknown one is refused. If `default_type` is `true`, clients may declare the
     /// queue without its type.
     #[prost(map = "string, string", tag = "2")]
-    pub arguments:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub arguments: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 /// Settings for the queues and exchanges of a namespace whose names match a pattern, as in RabbitMQ.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2522,8 +2526,10 @@ pub struct QueuePolicySpec {
     /// RabbitMQ's keys, such as `message-ttl`, with their values as text. Exchanges are named without
     /// namespace and escapes. An unknown key is refused.
     #[prost(map = "string, string", tag = "4")]
-    pub definition:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub definition: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ApplyQueuePolicyRequest {
@@ -3379,10 +3385,10 @@ pub mod publisher_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Publishes messages to topics.
     #[derive(Debug, Clone)]
     pub struct PublisherClient<T> {
@@ -3422,13 +3428,14 @@ pub mod publisher_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PublisherClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -3468,12 +3475,22 @@ pub mod publisher_client {
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
-        ) -> std::result::Result<tonic::Response<super::PublishResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::PublishResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/Publish");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Publisher/Publish",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "Publish"));
             self.inner.unary(req, path, codec).await
@@ -3487,13 +3504,21 @@ pub mod publisher_client {
             tonic::Response<tonic::codec::Streaming<super::PublishAck>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/PublishStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Publisher/PublishStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "PublishStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Publisher", "PublishStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Publishes plain messages to one topic, at any broker, with several requests in flight. Each
@@ -3503,18 +3528,28 @@ pub mod publisher_client {
         /// Requires feature level 11.
         pub async fn publish_messages(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::PublishMessagesRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::PublishMessagesRequest,
+            >,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<super::PublishMessagesResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/PublishMessages");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Publisher/PublishMessages",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "PublishMessages"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Publisher", "PublishMessages"));
             self.inner.streaming(req, path, codec).await
         }
         /// Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
@@ -3523,15 +3558,25 @@ pub mod publisher_client {
         pub async fn publish_to_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishToExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::PublishToExchangeResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::PublishToExchangeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/PublishToExchange");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Publisher/PublishToExchange",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "PublishToExchange"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Publisher", "PublishToExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
@@ -3540,29 +3585,47 @@ pub mod publisher_client {
         pub async fn cancel_scheduled(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelScheduledRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelScheduledResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelScheduledResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Publisher/CancelScheduled");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Publisher/CancelScheduled",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Publisher", "CancelScheduled"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Publisher", "CancelScheduled"));
             self.inner.unary(req, path, codec).await
         }
         /// Allocates producer ids for idempotent publishing.
         pub async fn allocate_producer_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::AllocateProducerIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AllocateProducerIdsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AllocateProducerIdsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/weir.v1.Publisher/AllocateProducerIds");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Publisher/AllocateProducerIds",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Publisher", "AllocateProducerIds"));
@@ -3577,7 +3640,7 @@ pub mod publisher_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PublisherServer.
@@ -3592,18 +3655,23 @@ pub mod publisher_server {
         /// Server streaming response type for the PublishStream method.
         type PublishStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PublishAck, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Publishes record batches, of which many may be in flight. Acknowledgements may arrive in any
         /// order and carry the id of their batch.
         async fn publish_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::PublishBatch>>,
-        ) -> std::result::Result<tonic::Response<Self::PublishStreamStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::PublishStreamStream>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the PublishMessages method.
         type PublishMessagesStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PublishMessagesResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Publishes plain messages to one topic, at any broker, with several requests in flight. Each
         /// partition stores its messages in the order of their numbers. When the stream ends, repeat all
@@ -3613,26 +3681,38 @@ pub mod publisher_server {
         async fn publish_messages(
             &self,
             request: tonic::Request<tonic::Streaming<super::PublishMessagesRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::PublishMessagesStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::PublishMessagesStream>,
+            tonic::Status,
+        >;
         /// Publishes a copy of a message to each topic that an exchange selects, at any broker. Returns once
         /// all copies are committed. If the call fails, some may be stored; `message_id` makes a repetition
         /// safe.
         async fn publish_to_exchange(
             &self,
             request: tonic::Request<super::PublishToExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::PublishToExchangeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PublishToExchangeResponse>,
+            tonic::Status,
+        >;
         /// Cancels a scheduled message. Fails with NOT_FOUND and the reason NOT_SCHEDULED if the message
         /// was already published or cancelled, and with the reason NEVER_SCHEDULED if no message was ever
         /// scheduled at this offset.
         async fn cancel_scheduled(
             &self,
             request: tonic::Request<super::CancelScheduledRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelScheduledResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelScheduledResponse>,
+            tonic::Status,
+        >;
         /// Allocates producer ids for idempotent publishing.
         async fn allocate_producer_ids(
             &self,
             request: tonic::Request<super::AllocateProducerIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AllocateProducerIdsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AllocateProducerIdsResponse>,
+            tonic::Status,
+        >;
     }
     /// Publishes messages to topics.
     #[derive(Debug)]
@@ -3656,7 +3736,10 @@ pub mod publisher_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3711,16 +3794,21 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/Publish" => {
                     #[allow(non_camel_case_types)]
                     struct PublishSvc<T: Publisher>(pub Arc<T>);
-                    impl<T: Publisher> tonic::server::UnaryService<super::PublishRequest> for PublishSvc<T> {
+                    impl<T: Publisher> tonic::server::UnaryService<super::PublishRequest>
+                    for PublishSvc<T> {
                         type Response = super::PublishResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PublishRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Publisher>::publish(&inner, request).await };
+                            let fut = async move {
+                                <T as Publisher>::publish(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3749,14 +3837,21 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/PublishStream" => {
                     #[allow(non_camel_case_types)]
                     struct PublishStreamSvc<T: Publisher>(pub Arc<T>);
-                    impl<T: Publisher> tonic::server::StreamingService<super::PublishBatch> for PublishStreamSvc<T> {
+                    impl<
+                        T: Publisher,
+                    > tonic::server::StreamingService<super::PublishBatch>
+                    for PublishStreamSvc<T> {
                         type Response = super::PublishAck;
                         type ResponseStream = T::PublishStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::PublishBatch>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PublishBatch>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -3790,14 +3885,16 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/PublishMessages" => {
                     #[allow(non_camel_case_types)]
                     struct PublishMessagesSvc<T: Publisher>(pub Arc<T>);
-                    impl<T: Publisher>
-                        tonic::server::StreamingService<super::PublishMessagesRequest>
-                        for PublishMessagesSvc<T>
-                    {
+                    impl<
+                        T: Publisher,
+                    > tonic::server::StreamingService<super::PublishMessagesRequest>
+                    for PublishMessagesSvc<T> {
                         type Response = super::PublishMessagesResponse;
                         type ResponseStream = T::PublishMessagesStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<
@@ -3836,11 +3933,15 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/PublishToExchange" => {
                     #[allow(non_camel_case_types)]
                     struct PublishToExchangeSvc<T: Publisher>(pub Arc<T>);
-                    impl<T: Publisher> tonic::server::UnaryService<super::PublishToExchangeRequest>
-                        for PublishToExchangeSvc<T>
-                    {
+                    impl<
+                        T: Publisher,
+                    > tonic::server::UnaryService<super::PublishToExchangeRequest>
+                    for PublishToExchangeSvc<T> {
                         type Response = super::PublishToExchangeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PublishToExchangeRequest>,
@@ -3877,11 +3978,15 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/CancelScheduled" => {
                     #[allow(non_camel_case_types)]
                     struct CancelScheduledSvc<T: Publisher>(pub Arc<T>);
-                    impl<T: Publisher> tonic::server::UnaryService<super::CancelScheduledRequest>
-                        for CancelScheduledSvc<T>
-                    {
+                    impl<
+                        T: Publisher,
+                    > tonic::server::UnaryService<super::CancelScheduledRequest>
+                    for CancelScheduledSvc<T> {
                         type Response = super::CancelScheduledResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CancelScheduledRequest>,
@@ -3918,19 +4023,23 @@ pub mod publisher_server {
                 "/weir.v1.Publisher/AllocateProducerIds" => {
                     #[allow(non_camel_case_types)]
                     struct AllocateProducerIdsSvc<T: Publisher>(pub Arc<T>);
-                    impl<T: Publisher>
-                        tonic::server::UnaryService<super::AllocateProducerIdsRequest>
-                        for AllocateProducerIdsSvc<T>
-                    {
+                    impl<
+                        T: Publisher,
+                    > tonic::server::UnaryService<super::AllocateProducerIdsRequest>
+                    for AllocateProducerIdsSvc<T> {
                         type Response = super::AllocateProducerIdsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AllocateProducerIdsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Publisher>::allocate_producer_ids(&inner, request).await
+                                <T as Publisher>::allocate_producer_ids(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -3957,16 +4066,25 @@ pub mod publisher_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3995,10 +4113,10 @@ pub mod log_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Reads the log of a partition by offset, for replay and for tools.
     #[derive(Debug, Clone)]
     pub struct LogClient<T> {
@@ -4030,18 +4148,22 @@ pub mod log_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> LogClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LogClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             LogClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -4081,9 +4203,14 @@ pub mod log_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
         ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/Fetch");
             let mut req = request.into_request();
@@ -4098,9 +4225,14 @@ pub mod log_client {
             tonic::Response<tonic::codec::Streaming<super::FetchResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/FetchStream");
             let mut req = request.into_request();
@@ -4115,9 +4247,14 @@ pub mod log_client {
             tonic::Response<tonic::codec::Streaming<super::ReadResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/Read");
             let mut req = request.into_request();
@@ -4128,11 +4265,18 @@ pub mod log_client {
         pub async fn list_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ListOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListOffsetsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/ListOffsets");
             let mut req = request.into_request();
@@ -4145,10 +4289,18 @@ pub mod log_client {
         pub async fn get_latest(
             &mut self,
             request: impl tonic::IntoRequest<super::GetLatestRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetLatestResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GetLatestResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/GetLatest");
             let mut req = request.into_request();
@@ -4159,11 +4311,18 @@ pub mod log_client {
         pub async fn list_pending(
             &mut self,
             request: impl tonic::IntoRequest<super::ListPendingRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListPendingResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/ListPending");
             let mut req = request.into_request();
@@ -4175,13 +4334,22 @@ pub mod log_client {
         pub async fn delete_records(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRecordsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Log/DeleteRecords");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Log/DeleteRecords",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Log", "DeleteRecords"));
             self.inner.unary(req, path, codec).await
@@ -4195,7 +4363,7 @@ pub mod log_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
@@ -4209,17 +4377,22 @@ pub mod log_server {
         /// Server streaming response type for the FetchStream method.
         type FetchStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::FetchResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Returns batches from an offset on, and new ones until the caller ends the stream.
         async fn fetch_stream(
             &self,
             request: tonic::Request<super::FetchRequest>,
-        ) -> std::result::Result<tonic::Response<Self::FetchStreamStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::FetchStreamStream>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Read method.
         type ReadStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ReadResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Returns the plain messages of a topic or of one partition, at any broker and through failovers.
         async fn read(
@@ -4230,25 +4403,37 @@ pub mod log_server {
         async fn list_offsets(
             &self,
             request: tonic::Request<super::ListOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListOffsetsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        >;
         /// Returns the latest message with a key in a compacted topic. Other topics are refused with the
         /// reason NOT_COMPACTED. The first call at a leader reads its partition; if that takes too long
         /// and fails with UNAVAILABLE, a repetition continues it.
         async fn get_latest(
             &self,
             request: tonic::Request<super::GetLatestRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetLatestResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetLatestResponse>,
+            tonic::Status,
+        >;
         /// Returns the offsets that a subscription has not acknowledged. It leases nothing.
         async fn list_pending(
             &self,
             request: tonic::Request<super::ListPendingRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListPendingResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListPendingResponse>,
+            tonic::Status,
+        >;
         /// Deletes the records before an offset. Fails with the reason CONFLICT if a subscription or a
         /// snapshot still needs one of them, or if the cleanup policy is COMPACT.
         async fn delete_records(
             &self,
             request: tonic::Request<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRecordsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        >;
     }
     /// Reads the log of a partition by offset, for replay and for tools.
     #[derive(Debug)]
@@ -4272,7 +4457,10 @@ pub mod log_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -4327,15 +4515,21 @@ pub mod log_server {
                 "/weir.v1.Log/Fetch" => {
                     #[allow(non_camel_case_types)]
                     struct FetchSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest> for FetchSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::FetchRequest>
+                    for FetchSvc<T> {
                         type Response = super::FetchResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FetchRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Log>::fetch(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::fetch(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4364,18 +4558,24 @@ pub mod log_server {
                 "/weir.v1.Log/FetchStream" => {
                     #[allow(non_camel_case_types)]
                     struct FetchStreamSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::ServerStreamingService<super::FetchRequest> for FetchStreamSvc<T> {
+                    impl<
+                        T: Log,
+                    > tonic::server::ServerStreamingService<super::FetchRequest>
+                    for FetchStreamSvc<T> {
                         type Response = super::FetchResponse;
                         type ResponseStream = T::FetchStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FetchRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Log>::fetch_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::fetch_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4404,17 +4604,24 @@ pub mod log_server {
                 "/weir.v1.Log/Read" => {
                     #[allow(non_camel_case_types)]
                     struct ReadSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::ServerStreamingService<super::ReadRequest> for ReadSvc<T> {
+                    impl<
+                        T: Log,
+                    > tonic::server::ServerStreamingService<super::ReadRequest>
+                    for ReadSvc<T> {
                         type Response = super::ReadResponse;
                         type ResponseStream = T::ReadStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Log>::read(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::read(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4443,16 +4650,21 @@ pub mod log_server {
                 "/weir.v1.Log/ListOffsets" => {
                     #[allow(non_camel_case_types)]
                     struct ListOffsetsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest> for ListOffsetsSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::ListOffsetsRequest>
+                    for ListOffsetsSvc<T> {
                         type Response = super::ListOffsetsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListOffsetsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Log>::list_offsets(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::list_offsets(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4481,15 +4693,21 @@ pub mod log_server {
                 "/weir.v1.Log/GetLatest" => {
                     #[allow(non_camel_case_types)]
                     struct GetLatestSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::GetLatestRequest> for GetLatestSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::GetLatestRequest>
+                    for GetLatestSvc<T> {
                         type Response = super::GetLatestResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetLatestRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Log>::get_latest(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::get_latest(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4518,16 +4736,21 @@ pub mod log_server {
                 "/weir.v1.Log/ListPending" => {
                     #[allow(non_camel_case_types)]
                     struct ListPendingSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::ListPendingRequest> for ListPendingSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::ListPendingRequest>
+                    for ListPendingSvc<T> {
                         type Response = super::ListPendingResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListPendingRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Log>::list_pending(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::list_pending(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4556,16 +4779,21 @@ pub mod log_server {
                 "/weir.v1.Log/DeleteRecords" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteRecordsSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::UnaryService<super::DeleteRecordsRequest> for DeleteRecordsSvc<T> {
+                    impl<T: Log> tonic::server::UnaryService<super::DeleteRecordsRequest>
+                    for DeleteRecordsSvc<T> {
                         type Response = super::DeleteRecordsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRecordsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Log>::delete_records(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::delete_records(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -4591,16 +4819,25 @@ pub mod log_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -4629,10 +4866,10 @@ pub mod subscriber_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Delivers the messages of subscriptions. The leader of a partition delivers its messages.
     #[derive(Debug, Clone)]
     pub struct SubscriberClient<T> {
@@ -4672,13 +4909,14 @@ pub mod subscriber_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SubscriberClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -4722,13 +4960,21 @@ pub mod subscriber_client {
             tonic::Response<tonic::codec::Streaming<super::PullResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/StreamingPull");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/StreamingPull",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "StreamingPull"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "StreamingPull"));
             self.inner.streaming(req, path, codec).await
         }
         /// Returns messages in one call, for small clients and for grpcurl. The messages are leased until
@@ -4737,11 +4983,18 @@ pub mod subscriber_client {
         pub async fn pull(
             &mut self,
             request: impl tonic::IntoRequest<super::PullMessagesRequest>,
-        ) -> std::result::Result<tonic::Response<super::PullMessagesResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::PullMessagesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Pull");
             let mut req = request.into_request();
@@ -4757,70 +5010,121 @@ pub mod subscriber_client {
             tonic::Response<tonic::codec::Streaming<super::ReceiveResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Receive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/Receive",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Receive"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "Receive"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Acknowledges messages by their ack ids. They are never redelivered after the response.
         pub async fn acknowledge_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::AcknowledgeIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/AcknowledgeIds");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/AcknowledgeIds",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "AcknowledgeIds"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "AcknowledgeIds"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns or rejects messages by their ack ids.
         pub async fn nack_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::NackIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/NackIds");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/NackIds",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "NackIds"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "NackIds"));
             self.inner.unary(req, path, codec).await
         }
         /// Extends the acknowledgement deadline of messages by their ack ids.
         pub async fn extend_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::ExtendIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/ExtendIds");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/ExtendIds",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendIds"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendIds"));
             self.inner.unary(req, path, codec).await
         }
         /// Acknowledges messages. They are never redelivered after the response.
         pub async fn acknowledge(
             &mut self,
             request: impl tonic::IntoRequest<super::AcknowledgeRequest>,
-        ) -> std::result::Result<tonic::Response<super::AcknowledgeResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AcknowledgeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Acknowledge");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/Acknowledge",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Acknowledge"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "Acknowledge"));
             self.inner.unary(req, path, codec).await
         }
         /// Negatively acknowledges messages, so that they are redelivered.
@@ -4828,9 +5132,14 @@ pub mod subscriber_client {
             &mut self,
             request: impl tonic::IntoRequest<super::NackRequest>,
         ) -> std::result::Result<tonic::Response<super::NackResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Nack");
             let mut req = request.into_request();
@@ -4846,12 +5155,18 @@ pub mod subscriber_client {
             tonic::Response<super::AcknowledgeWithPublishResponse>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/AcknowledgeWithPublish");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/AcknowledgeWithPublish",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Subscriber", "AcknowledgeWithPublish"));
@@ -4861,15 +5176,25 @@ pub mod subscriber_client {
         pub async fn extend_deadline(
             &mut self,
             request: impl tonic::IntoRequest<super::ExtendDeadlineRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExtendDeadlineResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendDeadlineResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/ExtendDeadline");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/ExtendDeadline",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendDeadline"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "ExtendDeadline"));
             self.inner.unary(req, path, codec).await
         }
         /// Ends or extends leases in one partition, at its leader and from any connection. Each item is
@@ -4878,11 +5203,18 @@ pub mod subscriber_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SettleRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Settle");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/Settle",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Settle"));
             self.inner.unary(req, path, codec).await
@@ -4892,9 +5224,14 @@ pub mod subscriber_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SeekRequest>,
         ) -> std::result::Result<tonic::Response<super::SeekResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Seek");
             let mut req = request.into_request();
@@ -4905,15 +5242,25 @@ pub mod subscriber_client {
         pub async fn get_position(
             &mut self,
             request: impl tonic::IntoRequest<super::GetPositionRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetPositionResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GetPositionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/GetPosition");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/GetPosition",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "GetPosition"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "GetPosition"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the consumers in the partitions that the called broker leads. To list all, call all
@@ -4922,30 +5269,50 @@ pub mod subscriber_client {
         pub async fn list_consumers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListConsumersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListConsumersResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListConsumersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/ListConsumers");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/ListConsumers",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "ListConsumers"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "ListConsumers"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the state of one message, and the consumer that holds it. It leases nothing.
         pub async fn describe_message(
             &mut self,
             request: impl tonic::IntoRequest<super::MessageRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeMessageResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMessageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/DescribeMessage");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/DescribeMessage",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "DescribeMessage"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "DescribeMessage"));
             self.inner.unary(req, path, codec).await
         }
         /// Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
@@ -4955,9 +5322,14 @@ pub mod subscriber_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SkipRequest>,
         ) -> std::result::Result<tonic::Response<super::SkipResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Skip");
             let mut req = request.into_request();
@@ -4973,13 +5345,21 @@ pub mod subscriber_client {
             tonic::Response<super::AcknowledgeWithPublishResponse>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Subscriber/Redrive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Subscriber/Redrive",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Subscriber", "Redrive"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Subscriber", "Redrive"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -4991,7 +5371,7 @@ pub mod subscriber_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SubscriberServer.
@@ -5000,25 +5380,33 @@ pub mod subscriber_server {
         /// Server streaming response type for the StreamingPull method.
         type StreamingPullStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PullResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Delivers one partition of a subscription. The first request opens the partition; later requests
         /// grant credit and acknowledge messages.
         async fn streaming_pull(
             &self,
             request: tonic::Request<tonic::Streaming<super::PullRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::StreamingPullStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::StreamingPullStream>,
+            tonic::Status,
+        >;
         /// Returns messages in one call, for small clients and for grpcurl. The messages are leased until
         /// the acknowledgement deadline. An answer has at most 3 MiB, or a single message that is larger.
         /// The same limit applies to each response of a stream.
         async fn pull(
             &self,
             request: tonic::Request<super::PullMessagesRequest>,
-        ) -> std::result::Result<tonic::Response<super::PullMessagesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PullMessagesResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Receive method.
         type ReceiveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ReceiveResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Delivers all partitions of a subscription on one stream. The messages are settled by their ack
         /// ids. The stream ends with its session.
@@ -5030,22 +5418,34 @@ pub mod subscriber_server {
         async fn acknowledge_ids(
             &self,
             request: tonic::Request<super::AcknowledgeIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        >;
         /// Returns or rejects messages by their ack ids.
         async fn nack_ids(
             &self,
             request: tonic::Request<super::NackIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        >;
         /// Extends the acknowledgement deadline of messages by their ack ids.
         async fn extend_ids(
             &self,
             request: tonic::Request<super::ExtendIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleIdsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SettleIdsResponse>,
+            tonic::Status,
+        >;
         /// Acknowledges messages. They are never redelivered after the response.
         async fn acknowledge(
             &self,
             request: tonic::Request<super::AcknowledgeRequest>,
-        ) -> std::result::Result<tonic::Response<super::AcknowledgeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AcknowledgeResponse>,
+            tonic::Status,
+        >;
         /// Negatively acknowledges messages, so that they are redelivered.
         async fn nack(
             &self,
@@ -5064,7 +5464,10 @@ pub mod subscriber_server {
         async fn extend_deadline(
             &self,
             request: tonic::Request<super::ExtendDeadlineRequest>,
-        ) -> std::result::Result<tonic::Response<super::ExtendDeadlineResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ExtendDeadlineResponse>,
+            tonic::Status,
+        >;
         /// Ends or extends leases in one partition, at its leader and from any connection. Each item is
         /// accepted only while exactly that lease lasts. The response follows once the log has the outcome.
         async fn settle(
@@ -5080,19 +5483,28 @@ pub mod subscriber_server {
         async fn get_position(
             &self,
             request: tonic::Request<super::GetPositionRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetPositionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetPositionResponse>,
+            tonic::Status,
+        >;
         /// Lists the consumers in the partitions that the called broker leads. To list all, call all
         /// brokers. Those of other principals require the grant Manage, or Read on the topic if they belong
         /// to the subscription's namespace.
         async fn list_consumers(
             &self,
             request: tonic::Request<super::ListConsumersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListConsumersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListConsumersResponse>,
+            tonic::Status,
+        >;
         /// Returns the state of one message, and the consumer that holds it. It leases nothing.
         async fn describe_message(
             &self,
             request: tonic::Request<super::MessageRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeMessageResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMessageResponse>,
+            tonic::Status,
+        >;
         /// Acknowledges messages whether they are leased, waiting or not yet delivered, and writes no dead
         /// letters. Requires the grant Seek. If a transaction has reserved one of them, or its result is
         /// being published, the call fails with the reason CONFLICT and skips none.
@@ -5132,7 +5544,10 @@ pub mod subscriber_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -5187,11 +5602,16 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/StreamingPull" => {
                     #[allow(non_camel_case_types)]
                     struct StreamingPullSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::StreamingService<super::PullRequest> for StreamingPullSvc<T> {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::StreamingService<super::PullRequest>
+                    for StreamingPullSvc<T> {
                         type Response = super::PullResponse;
                         type ResponseStream = T::StreamingPullStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::PullRequest>>,
@@ -5228,15 +5648,23 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Pull" => {
                     #[allow(non_camel_case_types)]
                     struct PullSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::PullMessagesRequest> for PullSvc<T> {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::PullMessagesRequest>
+                    for PullSvc<T> {
                         type Response = super::PullMessagesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PullMessagesRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Subscriber>::pull(&inner, request).await };
+                            let fut = async move {
+                                <T as Subscriber>::pull(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5265,18 +5693,24 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Receive" => {
                     #[allow(non_camel_case_types)]
                     struct ReceiveSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::ServerStreamingService<super::ReceiveRequest> for ReceiveSvc<T> {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::ServerStreamingService<super::ReceiveRequest>
+                    for ReceiveSvc<T> {
                         type Response = super::ReceiveResponse;
                         type ResponseStream = T::ReceiveStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReceiveRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Subscriber>::receive(&inner, request).await };
+                            let fut = async move {
+                                <T as Subscriber>::receive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5305,11 +5739,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/AcknowledgeIds" => {
                     #[allow(non_camel_case_types)]
                     struct AcknowledgeIdsSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::AcknowledgeIdsRequest>
-                        for AcknowledgeIdsSvc<T>
-                    {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::AcknowledgeIdsRequest>
+                    for AcknowledgeIdsSvc<T> {
                         type Response = super::SettleIdsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AcknowledgeIdsRequest>,
@@ -5346,16 +5784,23 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/NackIds" => {
                     #[allow(non_camel_case_types)]
                     struct NackIdsSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::NackIdsRequest> for NackIdsSvc<T> {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::NackIdsRequest>
+                    for NackIdsSvc<T> {
                         type Response = super::SettleIdsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::NackIdsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Subscriber>::nack_ids(&inner, request).await };
+                            let fut = async move {
+                                <T as Subscriber>::nack_ids(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5384,16 +5829,23 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/ExtendIds" => {
                     #[allow(non_camel_case_types)]
                     struct ExtendIdsSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::ExtendIdsRequest> for ExtendIdsSvc<T> {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::ExtendIdsRequest>
+                    for ExtendIdsSvc<T> {
                         type Response = super::SettleIdsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ExtendIdsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Subscriber>::extend_ids(&inner, request).await };
+                            let fut = async move {
+                                <T as Subscriber>::extend_ids(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5422,9 +5874,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Acknowledge" => {
                     #[allow(non_camel_case_types)]
                     struct AcknowledgeSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::AcknowledgeRequest> for AcknowledgeSvc<T> {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::AcknowledgeRequest>
+                    for AcknowledgeSvc<T> {
                         type Response = super::AcknowledgeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AcknowledgeRequest>,
@@ -5461,15 +5919,21 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Nack" => {
                     #[allow(non_camel_case_types)]
                     struct NackSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::NackRequest> for NackSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::NackRequest>
+                    for NackSvc<T> {
                         type Response = super::NackResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::NackRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Subscriber>::nack(&inner, request).await };
+                            let fut = async move {
+                                <T as Subscriber>::nack(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5498,19 +5962,23 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/AcknowledgeWithPublish" => {
                     #[allow(non_camel_case_types)]
                     struct AcknowledgeWithPublishSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber>
-                        tonic::server::UnaryService<super::AcknowledgeWithPublishRequest>
-                        for AcknowledgeWithPublishSvc<T>
-                    {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::AcknowledgeWithPublishRequest>
+                    for AcknowledgeWithPublishSvc<T> {
                         type Response = super::AcknowledgeWithPublishResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AcknowledgeWithPublishRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Subscriber>::acknowledge_with_publish(&inner, request).await
+                                <T as Subscriber>::acknowledge_with_publish(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -5540,11 +6008,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/ExtendDeadline" => {
                     #[allow(non_camel_case_types)]
                     struct ExtendDeadlineSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::ExtendDeadlineRequest>
-                        for ExtendDeadlineSvc<T>
-                    {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::ExtendDeadlineRequest>
+                    for ExtendDeadlineSvc<T> {
                         type Response = super::ExtendDeadlineResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ExtendDeadlineRequest>,
@@ -5581,16 +6053,21 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Settle" => {
                     #[allow(non_camel_case_types)]
                     struct SettleSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::SettleRequest> for SettleSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::SettleRequest>
+                    for SettleSvc<T> {
                         type Response = super::SettleResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SettleRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Subscriber>::settle(&inner, request).await };
+                            let fut = async move {
+                                <T as Subscriber>::settle(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5619,15 +6096,21 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Seek" => {
                     #[allow(non_camel_case_types)]
                     struct SeekSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::SeekRequest> for SeekSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::SeekRequest>
+                    for SeekSvc<T> {
                         type Response = super::SeekResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SeekRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Subscriber>::seek(&inner, request).await };
+                            let fut = async move {
+                                <T as Subscriber>::seek(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5656,9 +6139,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/GetPosition" => {
                     #[allow(non_camel_case_types)]
                     struct GetPositionSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::GetPositionRequest> for GetPositionSvc<T> {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::GetPositionRequest>
+                    for GetPositionSvc<T> {
                         type Response = super::GetPositionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetPositionRequest>,
@@ -5695,11 +6184,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/ListConsumers" => {
                     #[allow(non_camel_case_types)]
                     struct ListConsumersSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::ListConsumersRequest>
-                        for ListConsumersSvc<T>
-                    {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::ListConsumersRequest>
+                    for ListConsumersSvc<T> {
                         type Response = super::ListConsumersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListConsumersRequest>,
@@ -5736,9 +6229,15 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/DescribeMessage" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeMessageSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::MessageRequest> for DescribeMessageSvc<T> {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::MessageRequest>
+                    for DescribeMessageSvc<T> {
                         type Response = super::DescribeMessageResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::MessageRequest>,
@@ -5775,15 +6274,21 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Skip" => {
                     #[allow(non_camel_case_types)]
                     struct SkipSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::SkipRequest> for SkipSvc<T> {
+                    impl<T: Subscriber> tonic::server::UnaryService<super::SkipRequest>
+                    for SkipSvc<T> {
                         type Response = super::SkipResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SkipRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Subscriber>::skip(&inner, request).await };
+                            let fut = async move {
+                                <T as Subscriber>::skip(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5812,16 +6317,23 @@ pub mod subscriber_server {
                 "/weir.v1.Subscriber/Redrive" => {
                     #[allow(non_camel_case_types)]
                     struct RedriveSvc<T: Subscriber>(pub Arc<T>);
-                    impl<T: Subscriber> tonic::server::UnaryService<super::MessageRequest> for RedriveSvc<T> {
+                    impl<
+                        T: Subscriber,
+                    > tonic::server::UnaryService<super::MessageRequest>
+                    for RedriveSvc<T> {
                         type Response = super::AcknowledgeWithPublishResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::MessageRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Subscriber>::redrive(&inner, request).await };
+                            let fut = async move {
+                                <T as Subscriber>::redrive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5847,16 +6359,25 @@ pub mod subscriber_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -5885,10 +6406,10 @@ pub mod connections_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// The connections of clients, in all protocols.
     #[derive(Debug, Clone)]
     pub struct ConnectionsClient<T> {
@@ -5928,13 +6449,14 @@ pub mod connections_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ConnectionsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -5973,15 +6495,25 @@ pub mod connections_client {
         pub async fn list_connections(
             &mut self,
             request: impl tonic::IntoRequest<super::ListConnectionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListConnectionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListConnectionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Connections/ListConnections");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Connections/ListConnections",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Connections", "ListConnections"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Connections", "ListConnections"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -5993,7 +6525,7 @@ pub mod connections_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ConnectionsServer.
@@ -6003,7 +6535,10 @@ pub mod connections_server {
         async fn list_connections(
             &self,
             request: tonic::Request<super::ListConnectionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListConnectionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListConnectionsResponse>,
+            tonic::Status,
+        >;
     }
     /// The connections of clients, in all protocols.
     #[derive(Debug)]
@@ -6027,7 +6562,10 @@ pub mod connections_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6082,11 +6620,15 @@ pub mod connections_server {
                 "/weir.v1.Connections/ListConnections" => {
                     #[allow(non_camel_case_types)]
                     struct ListConnectionsSvc<T: Connections>(pub Arc<T>);
-                    impl<T: Connections> tonic::server::UnaryService<super::ListConnectionsRequest>
-                        for ListConnectionsSvc<T>
-                    {
+                    impl<
+                        T: Connections,
+                    > tonic::server::UnaryService<super::ListConnectionsRequest>
+                    for ListConnectionsSvc<T> {
                         type Response = super::ListConnectionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListConnectionsRequest>,
@@ -6120,16 +6662,25 @@ pub mod connections_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6158,10 +6709,10 @@ pub mod metadata_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Cluster metadata. Answers are pages of at most 3 MiB. If `next_page_token` is not empty, the same
     /// request with this token returns the next page; Describe requires the same broker for it. Each
     /// page reflects the time of its request. Objects that exist from the first page to the last are
@@ -6204,13 +6755,14 @@ pub mod metadata_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             MetadataClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6249,11 +6801,18 @@ pub mod metadata_client {
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMetadataRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetMetadataResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GetMetadataResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Metadata/Get");
             let mut req = request.into_request();
@@ -6265,12 +6824,22 @@ pub mod metadata_client {
         pub async fn describe(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Metadata/Describe");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Metadata/Describe",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Metadata", "Describe"));
             self.inner.unary(req, path, codec).await
@@ -6284,7 +6853,7 @@ pub mod metadata_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with MetadataServer.
@@ -6294,13 +6863,19 @@ pub mod metadata_server {
         async fn get(
             &self,
             request: tonic::Request<super::GetMetadataRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetMetadataResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetMetadataResponse>,
+            tonic::Status,
+        >;
         /// Returns the status of the partitions that the called broker leads: replicas in sync, sizes and
         /// backlogs. To describe all partitions, call all brokers.
         async fn describe(
             &self,
             request: tonic::Request<super::DescribeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeResponse>,
+            tonic::Status,
+        >;
     }
     /// Cluster metadata. Answers are pages of at most 3 MiB. If `next_page_token` is not empty, the same
     /// request with this token returns the next page; Describe requires the same broker for it. Each
@@ -6327,7 +6902,10 @@ pub mod metadata_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6382,15 +6960,23 @@ pub mod metadata_server {
                 "/weir.v1.Metadata/Get" => {
                     #[allow(non_camel_case_types)]
                     struct GetSvc<T: Metadata>(pub Arc<T>);
-                    impl<T: Metadata> tonic::server::UnaryService<super::GetMetadataRequest> for GetSvc<T> {
+                    impl<
+                        T: Metadata,
+                    > tonic::server::UnaryService<super::GetMetadataRequest>
+                    for GetSvc<T> {
                         type Response = super::GetMetadataResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetMetadataRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Metadata>::get(&inner, request).await };
+                            let fut = async move {
+                                <T as Metadata>::get(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6419,16 +7005,21 @@ pub mod metadata_server {
                 "/weir.v1.Metadata/Describe" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeSvc<T: Metadata>(pub Arc<T>);
-                    impl<T: Metadata> tonic::server::UnaryService<super::DescribeRequest> for DescribeSvc<T> {
+                    impl<T: Metadata> tonic::server::UnaryService<super::DescribeRequest>
+                    for DescribeSvc<T> {
                         type Response = super::DescribeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Metadata>::describe(&inner, request).await };
+                            let fut = async move {
+                                <T as Metadata>::describe(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6454,16 +7045,25 @@ pub mod metadata_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6492,10 +7092,10 @@ pub mod groups_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Shows and moves the consumer groups of Kafka's clients. Their names follow the rules for
     /// subscriptions, and so do their grants. A broker that does not lead the coordinator of a group
     /// answers with the reason NOT_LEADER.
@@ -6537,13 +7137,14 @@ pub mod groups_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             GroupsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6582,13 +7183,22 @@ pub mod groups_client {
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Groups/ListGroups");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Groups/ListGroups",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Groups", "ListGroups"));
             self.inner.unary(req, path, codec).await
@@ -6597,15 +7207,25 @@ pub mod groups_client {
         pub async fn describe_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Groups/DescribeGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Groups/DescribeGroup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Groups", "DescribeGroup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Groups", "DescribeGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
@@ -6613,13 +7233,22 @@ pub mod groups_client {
         pub async fn reset_group(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::ResetGroupResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ResetGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Groups/ResetGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Groups/ResetGroup",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Groups", "ResetGroup"));
             self.inner.unary(req, path, codec).await
@@ -6628,15 +7257,25 @@ pub mod groups_client {
         pub async fn delete_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteGroupResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Groups/DeleteGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Groups/DeleteGroup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Groups", "DeleteGroup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Groups", "DeleteGroup"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -6648,7 +7287,7 @@ pub mod groups_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
@@ -6658,23 +7297,35 @@ pub mod groups_server {
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        >;
         /// Returns the members and the offsets of a group.
         async fn describe_group(
             &self,
             request: tonic::Request<super::DescribeGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        >;
         /// Sets offsets of a group, and creates it if necessary. Fails with the reason CONFLICT while the
         /// group has members. Requires feature level 5.
         async fn reset_group(
             &self,
             request: tonic::Request<super::ResetGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::ResetGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ResetGroupResponse>,
+            tonic::Status,
+        >;
         /// Deletes a group with its offsets. Fails with the reason CONFLICT while the group has members.
         async fn delete_group(
             &self,
             request: tonic::Request<super::DeleteGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        >;
     }
     /// Shows and moves the consumer groups of Kafka's clients. Their names follow the rules for
     /// subscriptions, and so do their grants. A broker that does not lead the coordinator of a group
@@ -6700,7 +7351,10 @@ pub mod groups_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6755,16 +7409,21 @@ pub mod groups_server {
                 "/weir.v1.Groups/ListGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ListGroupsSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::ListGroupsRequest> for ListGroupsSvc<T> {
+                    impl<T: Groups> tonic::server::UnaryService<super::ListGroupsRequest>
+                    for ListGroupsSvc<T> {
                         type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListGroupsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Groups>::list_groups(&inner, request).await };
+                            let fut = async move {
+                                <T as Groups>::list_groups(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6793,16 +7452,23 @@ pub mod groups_server {
                 "/weir.v1.Groups/DescribeGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::DescribeGroupRequest> for DescribeGroupSvc<T> {
+                    impl<
+                        T: Groups,
+                    > tonic::server::UnaryService<super::DescribeGroupRequest>
+                    for DescribeGroupSvc<T> {
                         type Response = super::DescribeGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Groups>::describe_group(&inner, request).await };
+                            let fut = async move {
+                                <T as Groups>::describe_group(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6831,16 +7497,21 @@ pub mod groups_server {
                 "/weir.v1.Groups/ResetGroup" => {
                     #[allow(non_camel_case_types)]
                     struct ResetGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::ResetGroupRequest> for ResetGroupSvc<T> {
+                    impl<T: Groups> tonic::server::UnaryService<super::ResetGroupRequest>
+                    for ResetGroupSvc<T> {
                         type Response = super::ResetGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ResetGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Groups>::reset_group(&inner, request).await };
+                            let fut = async move {
+                                <T as Groups>::reset_group(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6869,16 +7540,23 @@ pub mod groups_server {
                 "/weir.v1.Groups/DeleteGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteGroupSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::UnaryService<super::DeleteGroupRequest> for DeleteGroupSvc<T> {
+                    impl<
+                        T: Groups,
+                    > tonic::server::UnaryService<super::DeleteGroupRequest>
+                    for DeleteGroupSvc<T> {
                         type Response = super::DeleteGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Groups>::delete_group(&inner, request).await };
+                            let fut = async move {
+                                <T as Groups>::delete_group(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -6904,16 +7582,25 @@ pub mod groups_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6942,10 +7629,10 @@ pub mod requester_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Request and reply without a topic for each requester. A request is an ordinary message with two
     /// headers: `weir-reply-to` is the address of the requester's inbox, and the reply repeats
     /// `weir-correlation-id`. Inboxes are not stored. A requester that may restart before the reply
@@ -6988,13 +7675,14 @@ pub mod requester_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             RequesterClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7037,9 +7725,14 @@ pub mod requester_client {
             tonic::Response<tonic::codec::Streaming<super::InboxMessage>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Requester/Inbox");
             let mut req = request.into_request();
@@ -7051,9 +7744,14 @@ pub mod requester_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ReplyRequest>,
         ) -> std::result::Result<tonic::Response<super::ReplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Requester/Reply");
             let mut req = request.into_request();
@@ -7069,7 +7767,7 @@ pub mod requester_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RequesterServer.
@@ -7078,7 +7776,8 @@ pub mod requester_server {
         /// Server streaming response type for the Inbox method.
         type InboxStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::InboxMessage, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Opens an inbox at the called broker. It exists as long as the stream.
         async fn inbox(
@@ -7116,7 +7815,10 @@ pub mod requester_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7171,17 +7873,24 @@ pub mod requester_server {
                 "/weir.v1.Requester/Inbox" => {
                     #[allow(non_camel_case_types)]
                     struct InboxSvc<T: Requester>(pub Arc<T>);
-                    impl<T: Requester> tonic::server::ServerStreamingService<super::InboxRequest> for InboxSvc<T> {
+                    impl<
+                        T: Requester,
+                    > tonic::server::ServerStreamingService<super::InboxRequest>
+                    for InboxSvc<T> {
                         type Response = super::InboxMessage;
                         type ResponseStream = T::InboxStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::InboxRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Requester>::inbox(&inner, request).await };
+                            let fut = async move {
+                                <T as Requester>::inbox(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7210,15 +7919,21 @@ pub mod requester_server {
                 "/weir.v1.Requester/Reply" => {
                     #[allow(non_camel_case_types)]
                     struct ReplySvc<T: Requester>(pub Arc<T>);
-                    impl<T: Requester> tonic::server::UnaryService<super::ReplyRequest> for ReplySvc<T> {
+                    impl<T: Requester> tonic::server::UnaryService<super::ReplyRequest>
+                    for ReplySvc<T> {
                         type Response = super::ReplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReplyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Requester>::reply(&inner, request).await };
+                            let fut = async move {
+                                <T as Requester>::reply(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7244,16 +7959,25 @@ pub mod requester_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -7282,10 +8006,10 @@ pub mod admin_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Administration. All calls are idempotent. Any broker accepts them and forwards them to the
     /// metadata leader.
     #[derive(Debug, Clone)]
@@ -7326,13 +8050,14 @@ pub mod admin_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AdminClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7372,9 +8097,14 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyTopicRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/ApplyTopic");
             let mut req = request.into_request();
@@ -7388,11 +8118,18 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeTopicRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/ChangeTopic");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/ChangeTopic",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "ChangeTopic"));
             self.inner.unary(req, path, codec).await
@@ -7401,11 +8138,18 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/DeleteTopic");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/DeleteTopic",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "DeleteTopic"));
             self.inner.unary(req, path, codec).await
@@ -7416,13 +8160,21 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplySubscriptionRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/ApplySubscription");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/ApplySubscription",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "ApplySubscription"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Admin", "ApplySubscription"));
             self.inner.unary(req, path, codec).await
         }
         /// As ApplySubscription, with the conditions of ChangeTopic. A secret header without a value keeps
@@ -7431,26 +8183,42 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeSubscriptionRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/ChangeSubscription");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/ChangeSubscription",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "ChangeSubscription"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Admin", "ChangeSubscription"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_subscription(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/DeleteSubscription");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/DeleteSubscription",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "DeleteSubscription"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Admin", "DeleteSubscription"));
             self.inner.unary(req, path, codec).await
         }
         /// Stores the current position and acknowledgements of a subscription under a name, for
@@ -7460,26 +8228,42 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SnapshotRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/TakeSnapshot");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/TakeSnapshot",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "TakeSnapshot"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Admin", "TakeSnapshot"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_snapshot(
             &mut self,
             request: impl tonic::IntoRequest<super::SnapshotRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/DeleteSnapshot");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/DeleteSnapshot",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "DeleteSnapshot"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Admin", "DeleteSnapshot"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns the positions that record which dead letters of a subscription were redriven, and
@@ -7488,13 +8272,22 @@ pub mod admin_client {
         pub async fn open_redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::OpenRedriveRequest>,
-        ) -> std::result::Result<tonic::Response<super::OpenRedriveResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::OpenRedriveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/OpenRedrive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/OpenRedrive",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "OpenRedrive"));
             self.inner.unary(req, path, codec).await
@@ -7503,10 +8296,18 @@ pub mod admin_client {
         pub async fn add_broker(
             &mut self,
             request: impl tonic::IntoRequest<super::AddBrokerRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddBrokerResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AddBrokerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/AddBroker");
             let mut req = request.into_request();
@@ -7519,11 +8320,18 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DrainBrokerRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/DrainBroker");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/DrainBroker",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "DrainBroker"));
             self.inner.unary(req, path, codec).await
@@ -7533,13 +8341,21 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SetBrokerRackRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/SetBrokerRack");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/SetBrokerRack",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "SetBrokerRack"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Admin", "SetBrokerRack"));
             self.inner.unary(req, path, codec).await
         }
         /// Raises the feature level of the cluster to the highest one that all its brokers support. From
@@ -7547,15 +8363,25 @@ pub mod admin_client {
         pub async fn finalize_upgrade(
             &mut self,
             request: impl tonic::IntoRequest<super::FinalizeUpgradeRequest>,
-        ) -> std::result::Result<tonic::Response<super::FinalizeUpgradeResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::FinalizeUpgradeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/FinalizeUpgrade");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/FinalizeUpgrade",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "FinalizeUpgrade"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Admin", "FinalizeUpgrade"));
             self.inner.unary(req, path, codec).await
         }
         /// Changes the log level of the called broker.
@@ -7563,11 +8389,18 @@ pub mod admin_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SetLogLevelRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Admin/SetLogLevel");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Admin/SetLogLevel",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Admin", "SetLogLevel"));
             self.inner.unary(req, path, codec).await
@@ -7581,7 +8414,7 @@ pub mod admin_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AdminServer.
@@ -7636,12 +8469,18 @@ pub mod admin_server {
         async fn open_redrive(
             &self,
             request: tonic::Request<super::OpenRedriveRequest>,
-        ) -> std::result::Result<tonic::Response<super::OpenRedriveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::OpenRedriveResponse>,
+            tonic::Status,
+        >;
         /// Registers the name of a broker, which may then join the cluster.
         async fn add_broker(
             &self,
             request: tonic::Request<super::AddBrokerRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddBrokerResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AddBrokerResponse>,
+            tonic::Status,
+        >;
         /// Moves all replicas off a broker, then removes it. Metadata.Get shows the progress. Fails with
         /// the reason TOO_FEW_BROKERS if a topic has more replicas than there are other active brokers.
         async fn drain_broker(
@@ -7658,7 +8497,10 @@ pub mod admin_server {
         async fn finalize_upgrade(
             &self,
             request: tonic::Request<super::FinalizeUpgradeRequest>,
-        ) -> std::result::Result<tonic::Response<super::FinalizeUpgradeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FinalizeUpgradeResponse>,
+            tonic::Status,
+        >;
         /// Changes the log level of the called broker.
         async fn set_log_level(
             &self,
@@ -7688,7 +8530,10 @@ pub mod admin_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7743,16 +8588,21 @@ pub mod admin_server {
                 "/weir.v1.Admin/ApplyTopic" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyTopicSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ApplyTopicRequest> for ApplyTopicSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ApplyTopicRequest>
+                    for ApplyTopicSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyTopicRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::apply_topic(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::apply_topic(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7781,16 +8631,21 @@ pub mod admin_server {
                 "/weir.v1.Admin/ChangeTopic" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeTopicSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ChangeTopicRequest> for ChangeTopicSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::ChangeTopicRequest>
+                    for ChangeTopicSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ChangeTopicRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::change_topic(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::change_topic(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7819,16 +8674,21 @@ pub mod admin_server {
                 "/weir.v1.Admin/DeleteTopic" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteTopicSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::DeleteRequest> for DeleteTopicSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::DeleteRequest>
+                    for DeleteTopicSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::delete_topic(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::delete_topic(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7857,11 +8717,15 @@ pub mod admin_server {
                 "/weir.v1.Admin/ApplySubscription" => {
                     #[allow(non_camel_case_types)]
                     struct ApplySubscriptionSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ApplySubscriptionRequest>
-                        for ApplySubscriptionSvc<T>
-                    {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ApplySubscriptionRequest>
+                    for ApplySubscriptionSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplySubscriptionRequest>,
@@ -7898,11 +8762,15 @@ pub mod admin_server {
                 "/weir.v1.Admin/ChangeSubscription" => {
                     #[allow(non_camel_case_types)]
                     struct ChangeSubscriptionSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::ChangeSubscriptionRequest>
-                        for ChangeSubscriptionSvc<T>
-                    {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::ChangeSubscriptionRequest>
+                    for ChangeSubscriptionSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ChangeSubscriptionRequest>,
@@ -7939,9 +8807,13 @@ pub mod admin_server {
                 "/weir.v1.Admin/DeleteSubscription" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteSubscriptionSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::DeleteRequest> for DeleteSubscriptionSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::DeleteRequest>
+                    for DeleteSubscriptionSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -7978,16 +8850,21 @@ pub mod admin_server {
                 "/weir.v1.Admin/TakeSnapshot" => {
                     #[allow(non_camel_case_types)]
                     struct TakeSnapshotSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest> for TakeSnapshotSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest>
+                    for TakeSnapshotSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SnapshotRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::take_snapshot(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::take_snapshot(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8016,16 +8893,21 @@ pub mod admin_server {
                 "/weir.v1.Admin/DeleteSnapshot" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteSnapshotSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest> for DeleteSnapshotSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest>
+                    for DeleteSnapshotSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SnapshotRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::delete_snapshot(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::delete_snapshot(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8054,16 +8936,21 @@ pub mod admin_server {
                 "/weir.v1.Admin/OpenRedrive" => {
                     #[allow(non_camel_case_types)]
                     struct OpenRedriveSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::OpenRedriveRequest> for OpenRedriveSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::OpenRedriveRequest>
+                    for OpenRedriveSvc<T> {
                         type Response = super::OpenRedriveResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::OpenRedriveRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::open_redrive(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::open_redrive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8092,16 +8979,21 @@ pub mod admin_server {
                 "/weir.v1.Admin/AddBroker" => {
                     #[allow(non_camel_case_types)]
                     struct AddBrokerSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::AddBrokerRequest> for AddBrokerSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::AddBrokerRequest>
+                    for AddBrokerSvc<T> {
                         type Response = super::AddBrokerResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AddBrokerRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::add_broker(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::add_broker(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8130,16 +9022,21 @@ pub mod admin_server {
                 "/weir.v1.Admin/DrainBroker" => {
                     #[allow(non_camel_case_types)]
                     struct DrainBrokerSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::DrainBrokerRequest> for DrainBrokerSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::DrainBrokerRequest>
+                    for DrainBrokerSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DrainBrokerRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::drain_broker(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::drain_broker(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8168,16 +9065,23 @@ pub mod admin_server {
                 "/weir.v1.Admin/SetBrokerRack" => {
                     #[allow(non_camel_case_types)]
                     struct SetBrokerRackSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SetBrokerRackRequest> for SetBrokerRackSvc<T> {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::SetBrokerRackRequest>
+                    for SetBrokerRackSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SetBrokerRackRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::set_broker_rack(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::set_broker_rack(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8206,11 +9110,15 @@ pub mod admin_server {
                 "/weir.v1.Admin/FinalizeUpgrade" => {
                     #[allow(non_camel_case_types)]
                     struct FinalizeUpgradeSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::FinalizeUpgradeRequest>
-                        for FinalizeUpgradeSvc<T>
-                    {
+                    impl<
+                        T: Admin,
+                    > tonic::server::UnaryService<super::FinalizeUpgradeRequest>
+                    for FinalizeUpgradeSvc<T> {
                         type Response = super::FinalizeUpgradeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FinalizeUpgradeRequest>,
@@ -8247,16 +9155,21 @@ pub mod admin_server {
                 "/weir.v1.Admin/SetLogLevel" => {
                     #[allow(non_camel_case_types)]
                     struct SetLogLevelSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SetLogLevelRequest> for SetLogLevelSvc<T> {
+                    impl<T: Admin> tonic::server::UnaryService<super::SetLogLevelRequest>
+                    for SetLogLevelSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SetLogLevelRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Admin>::set_log_level(&inner, request).await };
+                            let fut = async move {
+                                <T as Admin>::set_log_level(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8282,16 +9195,25 @@ pub mod admin_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -8320,10 +9242,10 @@ pub mod exchanges_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Exchanges route the messages of queue protocols to topics, and store none. An exchange is
     /// authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
     /// amq.topic, amq.headers and amq.match, which take bindings but cannot be applied or deleted. All
@@ -8366,13 +9288,14 @@ pub mod exchanges_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ExchangesClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8412,13 +9335,21 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyExchangeRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/ApplyExchange");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/ApplyExchange",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "ApplyExchange"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "ApplyExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes an exchange with the bindings from it and to it.
@@ -8426,13 +9357,21 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/DeleteExchange");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/DeleteExchange",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "DeleteExchange"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "DeleteExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Adds one binding, as a client does. Both of its ends must exist.
@@ -8440,9 +9379,14 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Binding>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/Bind");
             let mut req = request.into_request();
@@ -8454,9 +9398,14 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Binding>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/Unbind");
             let mut req = request.into_request();
@@ -8468,13 +9417,21 @@ pub mod exchanges_client {
             &mut self,
             request: impl tonic::IntoRequest<super::GetExchangeRequest>,
         ) -> std::result::Result<tonic::Response<super::Exchange>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/GetExchange");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/GetExchange",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "GetExchange"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "GetExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the exchanges that the caller may describe, by name. A predefined one is listed while it
@@ -8482,30 +9439,50 @@ pub mod exchanges_client {
         pub async fn list_exchanges(
             &mut self,
             request: impl tonic::IntoRequest<super::ListExchangesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListExchangesResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListExchangesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/ListExchanges");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/ListExchanges",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "ListExchanges"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "ListExchanges"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the bindings from an exchange, by key and destination.
         pub async fn list_bindings(
             &mut self,
             request: impl tonic::IntoRequest<super::ListBindingsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListBindingsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListBindingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Exchanges/ListBindings");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Exchanges/ListBindings",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Exchanges", "ListBindings"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Exchanges", "ListBindings"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -8517,7 +9494,7 @@ pub mod exchanges_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ExchangesServer.
@@ -8553,12 +9530,18 @@ pub mod exchanges_server {
         async fn list_exchanges(
             &self,
             request: tonic::Request<super::ListExchangesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListExchangesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListExchangesResponse>,
+            tonic::Status,
+        >;
         /// Lists the bindings from an exchange, by key and destination.
         async fn list_bindings(
             &self,
             request: tonic::Request<super::ListBindingsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListBindingsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListBindingsResponse>,
+            tonic::Status,
+        >;
     }
     /// Exchanges route the messages of queue protocols to topics, and store none. An exchange is
     /// authorized as the topic of its name. Every namespace has the exchanges amq.direct, amq.fanout,
@@ -8585,7 +9568,10 @@ pub mod exchanges_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -8640,11 +9626,15 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/ApplyExchange" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::ApplyExchangeRequest>
-                        for ApplyExchangeSvc<T>
-                    {
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::UnaryService<super::ApplyExchangeRequest>
+                    for ApplyExchangeSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyExchangeRequest>,
@@ -8681,9 +9671,13 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/DeleteExchange" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::DeleteRequest> for DeleteExchangeSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::DeleteRequest>
+                    for DeleteExchangeSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -8720,15 +9714,21 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/Bind" => {
                     #[allow(non_camel_case_types)]
                     struct BindSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding> for BindSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding>
+                    for BindSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::Binding>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Exchanges>::bind(&inner, request).await };
+                            let fut = async move {
+                                <T as Exchanges>::bind(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8757,16 +9757,21 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/Unbind" => {
                     #[allow(non_camel_case_types)]
                     struct UnbindSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding> for UnbindSvc<T> {
+                    impl<T: Exchanges> tonic::server::UnaryService<super::Binding>
+                    for UnbindSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::Binding>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Exchanges>::unbind(&inner, request).await };
+                            let fut = async move {
+                                <T as Exchanges>::unbind(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8795,9 +9800,15 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/GetExchange" => {
                     #[allow(non_camel_case_types)]
                     struct GetExchangeSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::GetExchangeRequest> for GetExchangeSvc<T> {
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::UnaryService<super::GetExchangeRequest>
+                    for GetExchangeSvc<T> {
                         type Response = super::Exchange;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetExchangeRequest>,
@@ -8834,11 +9845,15 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/ListExchanges" => {
                     #[allow(non_camel_case_types)]
                     struct ListExchangesSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::ListExchangesRequest>
-                        for ListExchangesSvc<T>
-                    {
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::UnaryService<super::ListExchangesRequest>
+                    for ListExchangesSvc<T> {
                         type Response = super::ListExchangesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListExchangesRequest>,
@@ -8875,9 +9890,15 @@ pub mod exchanges_server {
                 "/weir.v1.Exchanges/ListBindings" => {
                     #[allow(non_camel_case_types)]
                     struct ListBindingsSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::UnaryService<super::ListBindingsRequest> for ListBindingsSvc<T> {
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::UnaryService<super::ListBindingsRequest>
+                    for ListBindingsSvc<T> {
                         type Response = super::ListBindingsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListBindingsRequest>,
@@ -8911,16 +9932,25 @@ pub mod exchanges_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -8949,10 +9979,10 @@ pub mod queues_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Queues as the clients of queue protocols declare them, and their policies. All calls are
     /// idempotent, and any broker accepts them.
     #[derive(Debug, Clone)]
@@ -8993,13 +10023,14 @@ pub mod queues_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             QueuesClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -9040,13 +10071,21 @@ pub mod queues_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DeclareDefinitionsRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/DeclareDefinitions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Queues/DeclareDefinitions",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "DeclareDefinitions"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Queues", "DeclareDefinitions"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates or replaces a policy. It needs Manage, Read and Publish on all topics of its namespace,
@@ -9055,13 +10094,21 @@ pub mod queues_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyQueuePolicyRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/ApplyQueuePolicy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Queues/ApplyQueuePolicy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "ApplyQueuePolicy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Queues", "ApplyQueuePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes a policy, with the same grants, or fails with NOT_FOUND.
@@ -9069,13 +10116,21 @@ pub mod queues_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/DeleteQueuePolicy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Queues/DeleteQueuePolicy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "DeleteQueuePolicy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Queues", "DeleteQueuePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns a policy, or fails with NOT_FOUND.
@@ -9083,28 +10138,46 @@ pub mod queues_client {
             &mut self,
             request: impl tonic::IntoRequest<super::GetQueuePolicyRequest>,
         ) -> std::result::Result<tonic::Response<super::QueuePolicy>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/GetQueuePolicy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Queues/GetQueuePolicy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "GetQueuePolicy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Queues", "GetQueuePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the policies of the namespaces in which the caller may describe all topics, by name.
         pub async fn list_queue_policies(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQueuePoliciesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListQueuePoliciesResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuePoliciesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Queues/ListQueuePolicies");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Queues/ListQueuePolicies",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Queues", "ListQueuePolicies"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Queues", "ListQueuePolicies"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -9116,7 +10189,7 @@ pub mod queues_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with QueuesServer.
@@ -9148,7 +10221,10 @@ pub mod queues_server {
         async fn list_queue_policies(
             &self,
             request: tonic::Request<super::ListQueuePoliciesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListQueuePoliciesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuePoliciesResponse>,
+            tonic::Status,
+        >;
     }
     /// Queues as the clients of queue protocols declare them, and their policies. All calls are
     /// idempotent, and any broker accepts them.
@@ -9173,7 +10249,10 @@ pub mod queues_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -9228,11 +10307,15 @@ pub mod queues_server {
                 "/weir.v1.Queues/DeclareDefinitions" => {
                     #[allow(non_camel_case_types)]
                     struct DeclareDefinitionsSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::DeclareDefinitionsRequest>
-                        for DeclareDefinitionsSvc<T>
-                    {
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::DeclareDefinitionsRequest>
+                    for DeclareDefinitionsSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeclareDefinitionsRequest>,
@@ -9269,11 +10352,15 @@ pub mod queues_server {
                 "/weir.v1.Queues/ApplyQueuePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyQueuePolicySvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::ApplyQueuePolicyRequest>
-                        for ApplyQueuePolicySvc<T>
-                    {
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::ApplyQueuePolicyRequest>
+                    for ApplyQueuePolicySvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyQueuePolicyRequest>,
@@ -9310,9 +10397,13 @@ pub mod queues_server {
                 "/weir.v1.Queues/DeleteQueuePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteQueuePolicySvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::DeleteRequest> for DeleteQueuePolicySvc<T> {
+                    impl<T: Queues> tonic::server::UnaryService<super::DeleteRequest>
+                    for DeleteQueuePolicySvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -9349,9 +10440,15 @@ pub mod queues_server {
                 "/weir.v1.Queues/GetQueuePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct GetQueuePolicySvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::GetQueuePolicyRequest> for GetQueuePolicySvc<T> {
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::GetQueuePolicyRequest>
+                    for GetQueuePolicySvc<T> {
                         type Response = super::QueuePolicy;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetQueuePolicyRequest>,
@@ -9388,11 +10485,15 @@ pub mod queues_server {
                 "/weir.v1.Queues/ListQueuePolicies" => {
                     #[allow(non_camel_case_types)]
                     struct ListQueuePoliciesSvc<T: Queues>(pub Arc<T>);
-                    impl<T: Queues> tonic::server::UnaryService<super::ListQueuePoliciesRequest>
-                        for ListQueuePoliciesSvc<T>
-                    {
+                    impl<
+                        T: Queues,
+                    > tonic::server::UnaryService<super::ListQueuePoliciesRequest>
+                    for ListQueuePoliciesSvc<T> {
                         type Response = super::ListQueuePoliciesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListQueuePoliciesRequest>,
@@ -9426,16 +10527,25 @@ pub mod queues_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -9464,10 +10574,10 @@ pub mod peer_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Internal calls between brokers.
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
@@ -9499,18 +10609,22 @@ pub mod peer_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PeerClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -9550,9 +10664,14 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::HelloRequest>,
         ) -> std::result::Result<tonic::Response<super::HelloResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Hello");
             let mut req = request.into_request();
@@ -9566,9 +10685,14 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FormRequest>,
         ) -> std::result::Result<tonic::Response<super::FormResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Prepare");
             let mut req = request.into_request();
@@ -9581,9 +10705,14 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FormRequest>,
         ) -> std::result::Result<tonic::Response<super::FormResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Activate");
             let mut req = request.into_request();
@@ -9595,9 +10724,14 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Join");
             let mut req = request.into_request();
@@ -9608,10 +10742,18 @@ pub mod peer_client {
         pub async fn propose(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Propose");
             let mut req = request.into_request();
@@ -9623,9 +10765,14 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::PeerFrame>,
         ) -> std::result::Result<tonic::Response<super::PeerDone>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Exchange");
             let mut req = request.into_streaming_request();
@@ -9637,10 +10784,18 @@ pub mod peer_client {
         pub async fn forward(
             &mut self,
             request: impl tonic::IntoRequest<super::ForwardRequest>,
-        ) -> std::result::Result<tonic::Response<super::ForwardResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ForwardResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Forward");
             let mut req = request.into_request();
@@ -9653,9 +10808,14 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::PassReplyRequest>,
         ) -> std::result::Result<tonic::Response<super::ReplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/PassReply");
             let mut req = request.into_request();
@@ -9667,10 +10827,18 @@ pub mod peer_client {
         pub async fn committed(
             &mut self,
             request: impl tonic::IntoRequest<super::CommittedRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommittedResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CommittedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Committed");
             let mut req = request.into_request();
@@ -9681,11 +10849,18 @@ pub mod peer_client {
         pub async fn positioned(
             &mut self,
             request: impl tonic::IntoRequest<super::PositionedRequest>,
-        ) -> std::result::Result<tonic::Response<super::PositionedResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::PositionedResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Positioned");
             let mut req = request.into_request();
@@ -9697,15 +10872,25 @@ pub mod peer_client {
         pub async fn group_positions(
             &mut self,
             request: impl tonic::IntoRequest<super::GroupPositionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GroupPositionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GroupPositionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/GroupPositions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Peer/GroupPositions",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "GroupPositions"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Peer", "GroupPositions"));
             self.inner.unary(req, path, codec).await
         }
         /// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
@@ -9713,13 +10898,22 @@ pub mod peer_client {
         pub async fn report_demand(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportDemandRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportDemandResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ReportDemandResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/ReportDemand");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Peer/ReportDemand",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "ReportDemand"));
             self.inner.unary(req, path, codec).await
@@ -9729,10 +10923,18 @@ pub mod peer_client {
         pub async fn transact(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Transact");
             let mut req = request.into_request();
@@ -9744,13 +10946,22 @@ pub mod peer_client {
         pub async fn await_version(
             &mut self,
             request: impl tonic::IntoRequest<super::AwaitVersionRequest>,
-        ) -> std::result::Result<tonic::Response<super::AwaitVersionResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitVersionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/AwaitVersion");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Peer/AwaitVersion",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Peer", "AwaitVersion"));
             self.inner.unary(req, path, codec).await
@@ -9761,9 +10972,14 @@ pub mod peer_client {
             &mut self,
             request: impl tonic::IntoRequest<super::SurveyRequest>,
         ) -> std::result::Result<tonic::Response<super::SurveyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Survey");
             let mut req = request.into_request();
@@ -9774,10 +10990,18 @@ pub mod peer_client {
         pub async fn archive(
             &mut self,
             request: impl tonic::IntoRequest<super::ArchiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::ArchiveResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ArchiveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Peer/Archive");
             let mut req = request.into_request();
@@ -9793,7 +11017,7 @@ pub mod peer_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
@@ -9849,36 +11073,54 @@ pub mod peer_server {
         async fn committed(
             &self,
             request: tonic::Request<super::CommittedRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommittedResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CommittedResponse>,
+            tonic::Status,
+        >;
         /// Returns the partitions that the receiver leads and in which a subscription has a position.
         async fn positioned(
             &self,
             request: tonic::Request<super::PositionedRequest>,
-        ) -> std::result::Result<tonic::Response<super::PositionedResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PositionedResponse>,
+            tonic::Status,
+        >;
         /// Returns the offsets that the consumer groups of the receiver's coordinators have committed in
         /// the partitions that the caller leads.
         async fn group_positions(
             &self,
             request: tonic::Request<super::GroupPositionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GroupPositionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GroupPositionsResponse>,
+            tonic::Status,
+        >;
         /// Reports the caller's demand for quotas, by which brokers divide them. It is called every 250 ms
         /// while quotas are used, and replaces the previous report.
         async fn report_demand(
             &self,
             request: tonic::Request<super::ReportDemandRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportDemandResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReportDemandResponse>,
+            tonic::Status,
+        >;
         /// Passes an authorized request about a transaction to the leader of its coordinator, or of a
         /// partition in which it reserves messages. Requires feature level 9.
         async fn transact(
             &self,
             request: tonic::Request<super::TransactRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        >;
         /// Waits up to two seconds until the receiver has applied a version of the metadata. Requires
         /// feature level 10.
         async fn await_version(
             &self,
             request: tonic::Request<super::AwaitVersionRequest>,
-        ) -> std::result::Result<tonic::Response<super::AwaitVersionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitVersionResponse>,
+            tonic::Status,
+        >;
         /// Returns the counts of queues that the called broker leads, or its connections. The metadata
         /// leader also reports the balance of the cluster, and begins manual moves.
         async fn survey(
@@ -9913,7 +11155,10 @@ pub mod peer_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -9968,15 +11213,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Hello" => {
                     #[allow(non_camel_case_types)]
                     struct HelloSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::HelloRequest> for HelloSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::HelloRequest>
+                    for HelloSvc<T> {
                         type Response = super::HelloResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::HelloRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::hello(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::hello(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10005,15 +11256,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Prepare" => {
                     #[allow(non_camel_case_types)]
                     struct PrepareSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::FormRequest> for PrepareSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::FormRequest>
+                    for PrepareSvc<T> {
                         type Response = super::FormResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FormRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::prepare(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::prepare(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10042,15 +11299,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Activate" => {
                     #[allow(non_camel_case_types)]
                     struct ActivateSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::FormRequest> for ActivateSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::FormRequest>
+                    for ActivateSvc<T> {
                         type Response = super::FormResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FormRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::activate(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::activate(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10079,15 +11342,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Join" => {
                     #[allow(non_camel_case_types)]
                     struct JoinSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest> for JoinSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::JoinRequest>
+                    for JoinSvc<T> {
                         type Response = super::JoinResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::JoinRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::join(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::join(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10116,15 +11385,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Propose" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest> for ProposeSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ProposeRequest>
+                    for ProposeSvc<T> {
                         type Response = super::ProposeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ProposeRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::propose(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::propose(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10153,15 +11428,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Exchange" => {
                     #[allow(non_camel_case_types)]
                     struct ExchangeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::ClientStreamingService<super::PeerFrame> for ExchangeSvc<T> {
+                    impl<T: Peer> tonic::server::ClientStreamingService<super::PeerFrame>
+                    for ExchangeSvc<T> {
                         type Response = super::PeerDone;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::PeerFrame>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::exchange(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::exchange(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10190,15 +11471,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Forward" => {
                     #[allow(non_camel_case_types)]
                     struct ForwardSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ForwardRequest> for ForwardSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ForwardRequest>
+                    for ForwardSvc<T> {
                         type Response = super::ForwardResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ForwardRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::forward(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::forward(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10227,15 +11514,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/PassReply" => {
                     #[allow(non_camel_case_types)]
                     struct PassReplySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::PassReplyRequest> for PassReplySvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::PassReplyRequest>
+                    for PassReplySvc<T> {
                         type Response = super::ReplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PassReplyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::pass_reply(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::pass_reply(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10264,15 +11557,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Committed" => {
                     #[allow(non_camel_case_types)]
                     struct CommittedSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::CommittedRequest> for CommittedSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::CommittedRequest>
+                    for CommittedSvc<T> {
                         type Response = super::CommittedResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CommittedRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::committed(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::committed(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10301,15 +11600,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Positioned" => {
                     #[allow(non_camel_case_types)]
                     struct PositionedSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::PositionedRequest> for PositionedSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::PositionedRequest>
+                    for PositionedSvc<T> {
                         type Response = super::PositionedResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PositionedRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::positioned(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::positioned(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10338,16 +11643,23 @@ pub mod peer_server {
                 "/weir.v1.Peer/GroupPositions" => {
                     #[allow(non_camel_case_types)]
                     struct GroupPositionsSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::GroupPositionsRequest> for GroupPositionsSvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::UnaryService<super::GroupPositionsRequest>
+                    for GroupPositionsSvc<T> {
                         type Response = super::GroupPositionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GroupPositionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Peer>::group_positions(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::group_positions(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10376,16 +11688,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/ReportDemand" => {
                     #[allow(non_camel_case_types)]
                     struct ReportDemandSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ReportDemandRequest> for ReportDemandSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ReportDemandRequest>
+                    for ReportDemandSvc<T> {
                         type Response = super::ReportDemandResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReportDemandRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Peer>::report_demand(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::report_demand(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10414,15 +11731,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Transact" => {
                     #[allow(non_camel_case_types)]
                     struct TransactSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::TransactRequest> for TransactSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::TransactRequest>
+                    for TransactSvc<T> {
                         type Response = super::TransactResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransactRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::transact(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::transact(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10451,16 +11774,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/AwaitVersion" => {
                     #[allow(non_camel_case_types)]
                     struct AwaitVersionSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::AwaitVersionRequest> for AwaitVersionSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::AwaitVersionRequest>
+                    for AwaitVersionSvc<T> {
                         type Response = super::AwaitVersionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AwaitVersionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Peer>::await_version(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::await_version(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10489,15 +11817,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Survey" => {
                     #[allow(non_camel_case_types)]
                     struct SurveySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::SurveyRequest> for SurveySvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::SurveyRequest>
+                    for SurveySvc<T> {
                         type Response = super::SurveyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SurveyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::survey(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::survey(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10526,15 +11860,21 @@ pub mod peer_server {
                 "/weir.v1.Peer/Archive" => {
                     #[allow(non_camel_case_types)]
                     struct ArchiveSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::UnaryService<super::ArchiveRequest> for ArchiveSvc<T> {
+                    impl<T: Peer> tonic::server::UnaryService<super::ArchiveRequest>
+                    for ArchiveSvc<T> {
                         type Response = super::ArchiveResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ArchiveRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::archive(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::archive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -10560,16 +11900,25 @@ pub mod peer_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -10674,7 +12023,9 @@ pub struct AccessRule {
     /// Beginnings of transactional ids, without a namespace or wildcards. They grant nothing on
     /// topics or producer groups. Needs feature level 11.
     #[prost(string, repeated, tag = "5")]
-    pub transactional_id_prefixes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub transactional_id_prefixes: ::prost::alloc::vec::Vec<
+        ::prost::alloc::string::String,
+    >,
     /// Unless this is true, the rule also lets its subjects create server-named exclusive queues in the
     /// policy's namespace. Needs feature level 11.
     #[prost(bool, tag = "6")]
@@ -10839,7 +12190,10 @@ pub struct SecurityReport {
     /// Open connections to the peer and admin ports, by the fingerprint of the CA of the caller's
     /// certificate. The key of those without TLS is empty.
     #[prost(map = "string, uint32", tag = "7")]
-    pub internal_connections: ::std::collections::HashMap<::prost::alloc::string::String, u32>,
+    pub internal_connections: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
     /// Listeners that accept connections.
     #[prost(message, repeated, tag = "8")]
     pub listeners: ::prost::alloc::vec::Vec<LoadedListener>,
@@ -10854,8 +12208,10 @@ pub struct SecurityReport {
     pub unknown_key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// ServiceAccounts of recent valid tokens: `namespace/name` by uid.
     #[prost(map = "string, string", tag = "12")]
-    pub service_accounts:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub service_accounts: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadedListener {
@@ -11056,10 +12412,10 @@ pub mod session_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// A session begins with the first call that has a credential, and ends when the credential expires
     /// or is revoked. Its open streams then end with UNAUTHENTICATED and the reason EXPIRED or REVOKED.
     /// Responses of a session that can expire have its id in the metadata `weir-session`.
@@ -11101,13 +12457,14 @@ pub mod session_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SessionClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -11147,9 +12504,14 @@ pub mod session_client {
             &mut self,
             request: impl tonic::IntoRequest<super::WhoAmIRequest>,
         ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Session/WhoAmI");
             let mut req = request.into_request();
@@ -11163,9 +12525,14 @@ pub mod session_client {
             &mut self,
             request: impl tonic::IntoRequest<super::RenewRequest>,
         ) -> std::result::Result<tonic::Response<super::RenewResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Session/Renew");
             let mut req = request.into_request();
@@ -11181,13 +12548,21 @@ pub mod session_client {
             tonic::Response<tonic::codec::Streaming<super::SaslResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Session/Authenticate");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Session/Authenticate",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Session", "Authenticate"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Session", "Authenticate"));
             self.inner.streaming(req, path, codec).await
         }
     }
@@ -11199,7 +12574,7 @@ pub mod session_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SessionServer.
@@ -11220,14 +12595,18 @@ pub mod session_server {
         /// Server streaming response type for the Authenticate method.
         type AuthenticateStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::SaslResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Proves a password with SCRAM (RFC 5802), and returns a token for the calls to this broker. It
         /// needs no other credential.
         async fn authenticate(
             &self,
             request: tonic::Request<tonic::Streaming<super::SaslRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::AuthenticateStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::AuthenticateStream>,
+            tonic::Status,
+        >;
     }
     /// A session begins with the first call that has a credential, and ends when the credential expires
     /// or is revoked. Its open streams then end with UNAUTHENTICATED and the reason EXPIRED or REVOKED.
@@ -11253,7 +12632,10 @@ pub mod session_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -11308,16 +12690,21 @@ pub mod session_server {
                 "/weir.v1.Session/WhoAmI" => {
                     #[allow(non_camel_case_types)]
                     struct WhoAmISvc<T: Session>(pub Arc<T>);
-                    impl<T: Session> tonic::server::UnaryService<super::WhoAmIRequest> for WhoAmISvc<T> {
+                    impl<T: Session> tonic::server::UnaryService<super::WhoAmIRequest>
+                    for WhoAmISvc<T> {
                         type Response = super::WhoAmIResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::WhoAmIRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Session>::who_am_i(&inner, request).await };
+                            let fut = async move {
+                                <T as Session>::who_am_i(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11346,15 +12733,21 @@ pub mod session_server {
                 "/weir.v1.Session/Renew" => {
                     #[allow(non_camel_case_types)]
                     struct RenewSvc<T: Session>(pub Arc<T>);
-                    impl<T: Session> tonic::server::UnaryService<super::RenewRequest> for RenewSvc<T> {
+                    impl<T: Session> tonic::server::UnaryService<super::RenewRequest>
+                    for RenewSvc<T> {
                         type Response = super::RenewResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::RenewRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Session>::renew(&inner, request).await };
+                            let fut = async move {
+                                <T as Session>::renew(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11383,18 +12776,22 @@ pub mod session_server {
                 "/weir.v1.Session/Authenticate" => {
                     #[allow(non_camel_case_types)]
                     struct AuthenticateSvc<T: Session>(pub Arc<T>);
-                    impl<T: Session> tonic::server::StreamingService<super::SaslRequest> for AuthenticateSvc<T> {
+                    impl<T: Session> tonic::server::StreamingService<super::SaslRequest>
+                    for AuthenticateSvc<T> {
                         type Response = super::SaslResponse;
                         type ResponseStream = T::AuthenticateStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::SaslRequest>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Session>::authenticate(&inner, request).await };
+                            let fut = async move {
+                                <T as Session>::authenticate(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11420,16 +12817,25 @@ pub mod session_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -11458,10 +12864,10 @@ pub mod security_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Stores policies, users, token issuers and revocations. All calls need the action Administer, and
     /// changes need feature level 3.
     #[derive(Debug, Clone)]
@@ -11502,13 +12908,14 @@ pub mod security_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SecurityClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -11548,13 +12955,21 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyPolicyRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ApplyPolicy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/ApplyPolicy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ApplyPolicy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "ApplyPolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Checks that policies are valid and fit the limits together, and changes nothing.
@@ -11562,26 +12977,42 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::CheckPoliciesRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/CheckPolicies");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/CheckPolicies",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "CheckPolicies"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "CheckPolicies"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/DeletePolicy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/DeletePolicy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "DeletePolicy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "DeletePolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates or changes a user.
@@ -11589,26 +13020,42 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ApplyUserRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ApplyUser");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/ApplyUser",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ApplyUser"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "ApplyUser"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_user(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/DeleteUser");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/DeleteUser",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "DeleteUser"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "DeleteUser"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates or changes an issuer of tokens.
@@ -11616,26 +13063,42 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Issuer>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ApplyIssuer");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/ApplyIssuer",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ApplyIssuer"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "ApplyIssuer"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_issuer(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/DeleteIssuer");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/DeleteIssuer",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "DeleteIssuer"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "DeleteIssuer"));
             self.inner.unary(req, path, codec).await
         }
         /// Refuses credentials that are otherwise valid, and ends their sessions.
@@ -11643,9 +13106,14 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Revocation>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/Revoke");
             let mut req = request.into_request();
@@ -11656,25 +13124,43 @@ pub mod security_client {
         pub async fn get_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
-        ) -> std::result::Result<tonic::Response<super::ApplyPolicyRequest>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ApplyPolicyRequest>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/GetPolicy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/GetPolicy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "GetPolicy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "GetPolicy"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns a user as it was applied. Fails with NOT_FOUND if it does not exist.
         pub async fn get_user(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRequest>,
-        ) -> std::result::Result<tonic::Response<super::ApplyUserRequest>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ApplyUserRequest>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/GetUser");
             let mut req = request.into_request();
@@ -11685,30 +13171,50 @@ pub mod security_client {
         pub async fn list_objects(
             &mut self,
             request: impl tonic::IntoRequest<super::ListObjectsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListObjectsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListObjectsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ListObjects");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/ListObjects",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ListObjects"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "ListObjects"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns all issuers.
         pub async fn list_issuers(
             &mut self,
             request: impl tonic::IntoRequest<super::ListIssuersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListIssuersResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListIssuersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/ListIssuers");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/ListIssuers",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "ListIssuers"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "ListIssuers"));
             self.inner.unary(req, path, codec).await
         }
         /// Reports what the called broker has loaded and enforces.
@@ -11716,13 +13222,21 @@ pub mod security_client {
             &mut self,
             request: impl tonic::IntoRequest<super::GetSecurityRequest>,
         ) -> std::result::Result<tonic::Response<super::SecurityReport>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Security/GetSecurity");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Security/GetSecurity",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Security", "GetSecurity"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Security", "GetSecurity"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -11734,7 +13248,7 @@ pub mod security_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SecurityServer.
@@ -11781,22 +13295,34 @@ pub mod security_server {
         async fn get_policy(
             &self,
             request: tonic::Request<super::GetRequest>,
-        ) -> std::result::Result<tonic::Response<super::ApplyPolicyRequest>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ApplyPolicyRequest>,
+            tonic::Status,
+        >;
         /// Returns a user as it was applied. Fails with NOT_FOUND if it does not exist.
         async fn get_user(
             &self,
             request: tonic::Request<super::GetRequest>,
-        ) -> std::result::Result<tonic::Response<super::ApplyUserRequest>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ApplyUserRequest>,
+            tonic::Status,
+        >;
         /// Lists the names and owners of policies and users.
         async fn list_objects(
             &self,
             request: tonic::Request<super::ListObjectsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListObjectsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListObjectsResponse>,
+            tonic::Status,
+        >;
         /// Returns all issuers.
         async fn list_issuers(
             &self,
             request: tonic::Request<super::ListIssuersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListIssuersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListIssuersResponse>,
+            tonic::Status,
+        >;
         /// Reports what the called broker has loaded and enforces.
         async fn get_security(
             &self,
@@ -11826,7 +13352,10 @@ pub mod security_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -11881,16 +13410,23 @@ pub mod security_server {
                 "/weir.v1.Security/ApplyPolicy" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyPolicySvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::ApplyPolicyRequest> for ApplyPolicySvc<T> {
+                    impl<
+                        T: Security,
+                    > tonic::server::UnaryService<super::ApplyPolicyRequest>
+                    for ApplyPolicySvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyPolicyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Security>::apply_policy(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::apply_policy(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -11919,9 +13455,15 @@ pub mod security_server {
                 "/weir.v1.Security/CheckPolicies" => {
                     #[allow(non_camel_case_types)]
                     struct CheckPoliciesSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::CheckPoliciesRequest> for CheckPoliciesSvc<T> {
+                    impl<
+                        T: Security,
+                    > tonic::server::UnaryService<super::CheckPoliciesRequest>
+                    for CheckPoliciesSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CheckPoliciesRequest>,
@@ -11958,9 +13500,13 @@ pub mod security_server {
                 "/weir.v1.Security/DeletePolicy" => {
                     #[allow(non_camel_case_types)]
                     struct DeletePolicySvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest> for DeletePolicySvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest>
+                    for DeletePolicySvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -11997,16 +13543,23 @@ pub mod security_server {
                 "/weir.v1.Security/ApplyUser" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyUserSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::ApplyUserRequest> for ApplyUserSvc<T> {
+                    impl<
+                        T: Security,
+                    > tonic::server::UnaryService<super::ApplyUserRequest>
+                    for ApplyUserSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ApplyUserRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Security>::apply_user(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::apply_user(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12035,16 +13588,21 @@ pub mod security_server {
                 "/weir.v1.Security/DeleteUser" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteUserSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest> for DeleteUserSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest>
+                    for DeleteUserSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Security>::delete_user(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::delete_user(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12073,13 +13631,21 @@ pub mod security_server {
                 "/weir.v1.Security/ApplyIssuer" => {
                     #[allow(non_camel_case_types)]
                     struct ApplyIssuerSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::Issuer> for ApplyIssuerSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::Issuer>
+                    for ApplyIssuerSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
-                        fn call(&mut self, request: tonic::Request<super::Issuer>) -> Self::Future {
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::Issuer>,
+                        ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Security>::apply_issuer(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::apply_issuer(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12108,9 +13674,13 @@ pub mod security_server {
                 "/weir.v1.Security/DeleteIssuer" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteIssuerSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest> for DeleteIssuerSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::DeleteRequest>
+                    for DeleteIssuerSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRequest>,
@@ -12147,15 +13717,21 @@ pub mod security_server {
                 "/weir.v1.Security/Revoke" => {
                     #[allow(non_camel_case_types)]
                     struct RevokeSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::Revocation> for RevokeSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::Revocation>
+                    for RevokeSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::Revocation>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Security>::revoke(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::revoke(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12184,16 +13760,21 @@ pub mod security_server {
                 "/weir.v1.Security/GetPolicy" => {
                     #[allow(non_camel_case_types)]
                     struct GetPolicySvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::GetRequest> for GetPolicySvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::GetRequest>
+                    for GetPolicySvc<T> {
                         type Response = super::ApplyPolicyRequest;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Security>::get_policy(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::get_policy(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12222,16 +13803,21 @@ pub mod security_server {
                 "/weir.v1.Security/GetUser" => {
                     #[allow(non_camel_case_types)]
                     struct GetUserSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::GetRequest> for GetUserSvc<T> {
+                    impl<T: Security> tonic::server::UnaryService<super::GetRequest>
+                    for GetUserSvc<T> {
                         type Response = super::ApplyUserRequest;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Security>::get_user(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::get_user(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12260,16 +13846,23 @@ pub mod security_server {
                 "/weir.v1.Security/ListObjects" => {
                     #[allow(non_camel_case_types)]
                     struct ListObjectsSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::ListObjectsRequest> for ListObjectsSvc<T> {
+                    impl<
+                        T: Security,
+                    > tonic::server::UnaryService<super::ListObjectsRequest>
+                    for ListObjectsSvc<T> {
                         type Response = super::ListObjectsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListObjectsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Security>::list_objects(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::list_objects(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12298,16 +13891,23 @@ pub mod security_server {
                 "/weir.v1.Security/ListIssuers" => {
                     #[allow(non_camel_case_types)]
                     struct ListIssuersSvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::ListIssuersRequest> for ListIssuersSvc<T> {
+                    impl<
+                        T: Security,
+                    > tonic::server::UnaryService<super::ListIssuersRequest>
+                    for ListIssuersSvc<T> {
                         type Response = super::ListIssuersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListIssuersRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Security>::list_issuers(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::list_issuers(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12336,16 +13936,23 @@ pub mod security_server {
                 "/weir.v1.Security/GetSecurity" => {
                     #[allow(non_camel_case_types)]
                     struct GetSecuritySvc<T: Security>(pub Arc<T>);
-                    impl<T: Security> tonic::server::UnaryService<super::GetSecurityRequest> for GetSecuritySvc<T> {
+                    impl<
+                        T: Security,
+                    > tonic::server::UnaryService<super::GetSecurityRequest>
+                    for GetSecuritySvc<T> {
                         type Response = super::SecurityReport;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetSecurityRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Security>::get_security(&inner, request).await };
+                            let fut = async move {
+                                <T as Security>::get_security(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12371,16 +13978,25 @@ pub mod security_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -12409,10 +14025,10 @@ pub mod access_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Answers questions about grants.
     #[derive(Debug, Clone)]
     pub struct AccessClient<T> {
@@ -12452,13 +14068,14 @@ pub mod access_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AccessClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -12498,11 +14115,18 @@ pub mod access_client {
         pub async fn check(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckAccessRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckAccessResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckAccessResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Access/Check");
             let mut req = request.into_request();
@@ -12514,9 +14138,14 @@ pub mod access_client {
             &mut self,
             request: impl tonic::IntoRequest<super::Permission>,
         ) -> std::result::Result<tonic::Response<super::WhoCanResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static("/weir.v1.Access/WhoCan");
             let mut req = request.into_request();
@@ -12528,15 +14157,25 @@ pub mod access_client {
         pub async fn list_denials(
             &mut self,
             request: impl tonic::IntoRequest<super::ListDenialsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListDenialsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListDenialsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Access/ListDenials");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Access/ListDenials",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Access", "ListDenials"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Access", "ListDenials"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -12548,7 +14187,7 @@ pub mod access_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServer.
@@ -12559,7 +14198,10 @@ pub mod access_server {
         async fn check(
             &self,
             request: tonic::Request<super::CheckAccessRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckAccessResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckAccessResponse>,
+            tonic::Status,
+        >;
         /// Lists the subjects that may take an action. The caller needs Manage on the object.
         async fn who_can(
             &self,
@@ -12570,7 +14212,10 @@ pub mod access_server {
         async fn list_denials(
             &self,
             request: tonic::Request<super::ListDenialsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListDenialsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListDenialsResponse>,
+            tonic::Status,
+        >;
     }
     /// Answers questions about grants.
     #[derive(Debug)]
@@ -12594,7 +14239,10 @@ pub mod access_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -12649,15 +14297,23 @@ pub mod access_server {
                 "/weir.v1.Access/Check" => {
                     #[allow(non_camel_case_types)]
                     struct CheckSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::CheckAccessRequest> for CheckSvc<T> {
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::CheckAccessRequest>
+                    for CheckSvc<T> {
                         type Response = super::CheckAccessResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CheckAccessRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::check(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::check(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12686,15 +14342,21 @@ pub mod access_server {
                 "/weir.v1.Access/WhoCan" => {
                     #[allow(non_camel_case_types)]
                     struct WhoCanSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::Permission> for WhoCanSvc<T> {
+                    impl<T: Access> tonic::server::UnaryService<super::Permission>
+                    for WhoCanSvc<T> {
                         type Response = super::WhoCanResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::Permission>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Access>::who_can(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::who_can(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12723,16 +14385,23 @@ pub mod access_server {
                 "/weir.v1.Access/ListDenials" => {
                     #[allow(non_camel_case_types)]
                     struct ListDenialsSvc<T: Access>(pub Arc<T>);
-                    impl<T: Access> tonic::server::UnaryService<super::ListDenialsRequest> for ListDenialsSvc<T> {
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::ListDenialsRequest>
+                    for ListDenialsSvc<T> {
                         type Response = super::ListDenialsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListDenialsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Access>::list_denials(&inner, request).await };
+                            let fut = async move {
+                                <T as Access>::list_denials(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -12758,16 +14427,25 @@ pub mod access_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -12990,10 +14668,10 @@ pub mod backup_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// All calls need an administrator, and can be repeated. A backup reads records with Log.Fetch. A
     /// restore, which requires feature level 7, writes them to staged topics that only administrators
     /// see, and then commits those. Calls about a partition or a group are answered by its leader.
@@ -13035,13 +14713,14 @@ pub mod backup_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             BackupClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -13080,28 +14759,47 @@ pub mod backup_client {
         pub async fn read_positions(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadPositionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadPositionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ReadPositionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/ReadPositions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/ReadPositions",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "ReadPositions"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "ReadPositions"));
             self.inner.unary(req, path, codec).await
         }
         /// As Groups.ListGroups, for any namespace.
         pub async fn read_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/ReadGroups");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/ReadGroups",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "ReadGroups"));
             self.inner.unary(req, path, codec).await
@@ -13110,15 +14808,25 @@ pub mod backup_client {
         pub async fn await_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::AwaitTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AwaitTransactionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitTransactionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/AwaitTransactions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/AwaitTransactions",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "AwaitTransactions"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "AwaitTransactions"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns where the transactions of Kafka's producers end in a partition. A transactional batch
@@ -13126,42 +14834,72 @@ pub mod backup_client {
         pub async fn read_transaction_ends(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadTransactionEndsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadTransactionEndsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ReadTransactionEndsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/ReadTransactionEnds");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/ReadTransactionEnds",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "ReadTransactionEnds"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "ReadTransactionEnds"));
             self.inner.unary(req, path, codec).await
         }
         /// Opens a restore. It aborts an earlier one that is still open.
         pub async fn begin_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginRestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/BeginRestore");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/BeginRestore",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "BeginRestore"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "BeginRestore"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates a staged topic.
         pub async fn stage_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::StageTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::StageTopicResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::StageTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/StageTopic");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/StageTopic",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "StageTopic"));
             self.inner.unary(req, path, codec).await
@@ -13170,30 +14908,50 @@ pub mod backup_client {
         pub async fn restore_part(
             &mut self,
             request: impl tonic::IntoRequest<super::RestorePartRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestorePartResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RestorePartResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/RestorePart");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/RestorePart",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "RestorePart"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "RestorePart"));
             self.inner.unary(req, path, codec).await
         }
         /// As Groups.ResetGroup, with the names of staged topics. The group may have members.
         pub async fn restore_group(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::ResetGroupResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ResetGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/RestoreGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/RestoreGroup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "RestoreGroup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "RestoreGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
@@ -13201,15 +14959,25 @@ pub mod backup_client {
         pub async fn seal_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::SealPartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::SealPartitionResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::SealPartitionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/SealPartition");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/SealPartition",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "SealPartition"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "SealPartition"));
             self.inner.unary(req, path, codec).await
         }
         /// Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
@@ -13218,42 +14986,71 @@ pub mod backup_client {
             &mut self,
             request: impl tonic::IntoRequest<super::CommitRestoreRequest>,
         ) -> std::result::Result<tonic::Response<super::ApplyResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/CommitRestore");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/CommitRestore",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "CommitRestore"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "CommitRestore"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates an exchange as a client declares it, unless it exists. Requires feature level 10.
         pub async fn restore_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::RestoreExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestoreExchangeResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreExchangeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/RestoreExchange");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/RestoreExchange",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "RestoreExchange"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "RestoreExchange"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes the staged topics of a restore that is not committed.
         pub async fn abort_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::AbortRestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Backup/AbortRestore");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Backup/AbortRestore",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Backup", "AbortRestore"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Backup", "AbortRestore"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -13265,7 +15062,7 @@ pub mod backup_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BackupServer.
@@ -13275,23 +15072,35 @@ pub mod backup_server {
         async fn read_positions(
             &self,
             request: tonic::Request<super::ReadPositionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadPositionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReadPositionsResponse>,
+            tonic::Status,
+        >;
         /// As Groups.ListGroups, for any namespace.
         async fn read_groups(
             &self,
             request: tonic::Request<super::ReadGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        >;
         /// Waits until every transaction that is decided now has taken effect in all its partitions.
         async fn await_transactions(
             &self,
             request: tonic::Request<super::AwaitTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AwaitTransactionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AwaitTransactionsResponse>,
+            tonic::Status,
+        >;
         /// Returns where the transactions of Kafka's producers end in a partition. A transactional batch
         /// belongs to the first end of its producer that follows it.
         async fn read_transaction_ends(
             &self,
             request: tonic::Request<super::ReadTransactionEndsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadTransactionEndsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReadTransactionEndsResponse>,
+            tonic::Status,
+        >;
         /// Opens a restore. It aborts an earlier one that is still open.
         async fn begin_restore(
             &self,
@@ -13301,23 +15110,35 @@ pub mod backup_server {
         async fn stage_topic(
             &self,
             request: tonic::Request<super::StageTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::StageTopicResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::StageTopicResponse>,
+            tonic::Status,
+        >;
         /// Appends to a partition of a staged topic.
         async fn restore_part(
             &self,
             request: tonic::Request<super::RestorePartRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestorePartResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RestorePartResponse>,
+            tonic::Status,
+        >;
         /// As Groups.ResetGroup, with the names of staged topics. The group may have members.
         async fn restore_group(
             &self,
             request: tonic::Request<super::ResetGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::ResetGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ResetGroupResponse>,
+            tonic::Status,
+        >;
         /// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
         /// with the reason CONFLICT if it has records.
         async fn seal_partition(
             &self,
             request: tonic::Request<super::SealPartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::SealPartitionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SealPartitionResponse>,
+            tonic::Status,
+        >;
         /// Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
         /// STALE if one of the names belongs to a topic that is not sealed.
         async fn commit_restore(
@@ -13328,7 +15149,10 @@ pub mod backup_server {
         async fn restore_exchange(
             &self,
             request: tonic::Request<super::RestoreExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestoreExchangeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreExchangeResponse>,
+            tonic::Status,
+        >;
         /// Deletes the staged topics of a restore that is not committed.
         async fn abort_restore(
             &self,
@@ -13359,7 +15183,10 @@ pub mod backup_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -13414,16 +15241,23 @@ pub mod backup_server {
                 "/weir.v1.Backup/ReadPositions" => {
                     #[allow(non_camel_case_types)]
                     struct ReadPositionsSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::ReadPositionsRequest> for ReadPositionsSvc<T> {
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::ReadPositionsRequest>
+                    for ReadPositionsSvc<T> {
                         type Response = super::ReadPositionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadPositionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::read_positions(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::read_positions(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13452,16 +15286,21 @@ pub mod backup_server {
                 "/weir.v1.Backup/ReadGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ReadGroupsSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::ReadGroupsRequest> for ReadGroupsSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::ReadGroupsRequest>
+                    for ReadGroupsSvc<T> {
                         type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadGroupsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::read_groups(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::read_groups(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13490,11 +15329,15 @@ pub mod backup_server {
                 "/weir.v1.Backup/AwaitTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct AwaitTransactionsSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::AwaitTransactionsRequest>
-                        for AwaitTransactionsSvc<T>
-                    {
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::AwaitTransactionsRequest>
+                    for AwaitTransactionsSvc<T> {
                         type Response = super::AwaitTransactionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AwaitTransactionsRequest>,
@@ -13531,11 +15374,15 @@ pub mod backup_server {
                 "/weir.v1.Backup/ReadTransactionEnds" => {
                     #[allow(non_camel_case_types)]
                     struct ReadTransactionEndsSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::ReadTransactionEndsRequest>
-                        for ReadTransactionEndsSvc<T>
-                    {
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::ReadTransactionEndsRequest>
+                    for ReadTransactionEndsSvc<T> {
                         type Response = super::ReadTransactionEndsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadTransactionEndsRequest>,
@@ -13572,16 +15419,23 @@ pub mod backup_server {
                 "/weir.v1.Backup/BeginRestore" => {
                     #[allow(non_camel_case_types)]
                     struct BeginRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::BeginRestoreRequest> for BeginRestoreSvc<T> {
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::BeginRestoreRequest>
+                    for BeginRestoreSvc<T> {
                         type Response = super::RestoreResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::BeginRestoreRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::begin_restore(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::begin_restore(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13610,16 +15464,21 @@ pub mod backup_server {
                 "/weir.v1.Backup/StageTopic" => {
                     #[allow(non_camel_case_types)]
                     struct StageTopicSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::StageTopicRequest> for StageTopicSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::StageTopicRequest>
+                    for StageTopicSvc<T> {
                         type Response = super::StageTopicResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::StageTopicRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::stage_topic(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::stage_topic(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13648,16 +15507,23 @@ pub mod backup_server {
                 "/weir.v1.Backup/RestorePart" => {
                     #[allow(non_camel_case_types)]
                     struct RestorePartSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::RestorePartRequest> for RestorePartSvc<T> {
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::RestorePartRequest>
+                    for RestorePartSvc<T> {
                         type Response = super::RestorePartResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::RestorePartRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::restore_part(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::restore_part(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13686,16 +15552,21 @@ pub mod backup_server {
                 "/weir.v1.Backup/RestoreGroup" => {
                     #[allow(non_camel_case_types)]
                     struct RestoreGroupSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::ResetGroupRequest> for RestoreGroupSvc<T> {
+                    impl<T: Backup> tonic::server::UnaryService<super::ResetGroupRequest>
+                    for RestoreGroupSvc<T> {
                         type Response = super::ResetGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ResetGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::restore_group(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::restore_group(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13724,16 +15595,23 @@ pub mod backup_server {
                 "/weir.v1.Backup/SealPartition" => {
                     #[allow(non_camel_case_types)]
                     struct SealPartitionSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::SealPartitionRequest> for SealPartitionSvc<T> {
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::SealPartitionRequest>
+                    for SealPartitionSvc<T> {
                         type Response = super::SealPartitionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SealPartitionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::seal_partition(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::seal_partition(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13762,16 +15640,23 @@ pub mod backup_server {
                 "/weir.v1.Backup/CommitRestore" => {
                     #[allow(non_camel_case_types)]
                     struct CommitRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::CommitRestoreRequest> for CommitRestoreSvc<T> {
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::CommitRestoreRequest>
+                    for CommitRestoreSvc<T> {
                         type Response = super::ApplyResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CommitRestoreRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::commit_restore(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::commit_restore(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13800,11 +15685,15 @@ pub mod backup_server {
                 "/weir.v1.Backup/RestoreExchange" => {
                     #[allow(non_camel_case_types)]
                     struct RestoreExchangeSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::RestoreExchangeRequest>
-                        for RestoreExchangeSvc<T>
-                    {
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::RestoreExchangeRequest>
+                    for RestoreExchangeSvc<T> {
                         type Response = super::RestoreExchangeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::RestoreExchangeRequest>,
@@ -13841,16 +15730,23 @@ pub mod backup_server {
                 "/weir.v1.Backup/AbortRestore" => {
                     #[allow(non_camel_case_types)]
                     struct AbortRestoreSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::UnaryService<super::AbortRestoreRequest> for AbortRestoreSvc<T> {
+                    impl<
+                        T: Backup,
+                    > tonic::server::UnaryService<super::AbortRestoreRequest>
+                    for AbortRestoreSvc<T> {
                         type Response = super::RestoreResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AbortRestoreRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::abort_restore(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::abort_restore(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -13876,16 +15772,25 @@ pub mod backup_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -14163,10 +16068,10 @@ pub mod transactions_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Any broker answers these calls. They require feature level 9. After UNAVAILABLE or a timeout the
     /// outcome is unknown: repeat the call unchanged. Transactional ids and producer groups are named
     /// and granted like topics; the calls need Publish on that name, and Describe to list or get.
@@ -14208,13 +16113,14 @@ pub mod transactions_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TransactionsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -14253,14 +16159,22 @@ pub mod transactions_client {
         pub async fn init_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::InitTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitTransactionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::InitTransactionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/weir.v1.Transactions/InitTransactions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Transactions/InitTransactions",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Transactions", "InitTransactions"));
@@ -14272,27 +16186,46 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::CommitRequest>,
         ) -> std::result::Result<tonic::Response<super::CommitResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/Commit");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Transactions/Commit",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "Commit"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Transactions", "Commit"));
             self.inner.unary(req, path, codec).await
         }
         /// Stores a half message: messages that no reader sees until Decide commits them.
         pub async fn prepare(
             &mut self,
             request: impl tonic::IntoRequest<super::PrepareRequest>,
-        ) -> std::result::Result<tonic::Response<super::PrepareResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/Prepare");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Transactions/Prepare",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "Prepare"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Transactions", "Prepare"));
             self.inner.unary(req, path, codec).await
         }
         /// Commits a half message, rolls it back, or answers a check without a decision. Fails with the
@@ -14301,13 +16234,21 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::DecideRequest>,
         ) -> std::result::Result<tonic::Response<super::DecideResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/Decide");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Transactions/Decide",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "Decide"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Transactions", "Decide"));
             self.inner.unary(req, path, codec).await
         }
         /// Returns undecided half messages of a producer group that are due for a check. Answer each with
@@ -14316,27 +16257,43 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::CheckRequest>,
         ) -> std::result::Result<tonic::Response<super::CheckResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/Check");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Transactions/Check",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "Check"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Transactions", "Check"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the transactions of the caller's namespace, by name.
         pub async fn list_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/weir.v1.Transactions/ListTransactions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Transactions/ListTransactions",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Transactions", "ListTransactions"));
@@ -14345,14 +16302,25 @@ pub mod transactions_client {
         pub async fn get_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionStatus>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionStatus>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Transactions/GetTransaction");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Transactions/GetTransaction",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Transactions", "GetTransaction"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Transactions", "GetTransaction"));
             self.inner.unary(req, path, codec).await
         }
         /// Aborts the open transaction of a Kafka producer, as its timeout would.
@@ -14360,12 +16328,18 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionRequest>,
         ) -> std::result::Result<tonic::Response<super::DecideResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/weir.v1.Transactions/AbortTransaction");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Transactions/AbortTransaction",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Transactions", "AbortTransaction"));
@@ -14376,12 +16350,18 @@ pub mod transactions_client {
             &mut self,
             request: impl tonic::IntoRequest<super::TransactionRequest>,
         ) -> std::result::Result<tonic::Response<super::DecideResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/weir.v1.Transactions/ResumeTransaction");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Transactions/ResumeTransaction",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("weir.v1.Transactions", "ResumeTransaction"));
@@ -14396,7 +16376,7 @@ pub mod transactions_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
@@ -14406,7 +16386,10 @@ pub mod transactions_server {
         async fn init_transactions(
             &self,
             request: tonic::Request<super::InitTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitTransactionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::InitTransactionsResponse>,
+            tonic::Status,
+        >;
         /// Publishes and acknowledges, all or nothing. The transaction is aborted if the call fails with
         /// the reason RESERVED, NOT_LEASED or ALREADY_ACKNOWLEDGED.
         async fn commit(
@@ -14434,11 +16417,17 @@ pub mod transactions_server {
         async fn list_transactions(
             &self,
             request: tonic::Request<super::ListTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        >;
         async fn get_transaction(
             &self,
             request: tonic::Request<super::TransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransactionStatus>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TransactionStatus>,
+            tonic::Status,
+        >;
         /// Aborts the open transaction of a Kafka producer, as its timeout would.
         async fn abort_transaction(
             &self,
@@ -14474,7 +16463,10 @@ pub mod transactions_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -14529,19 +16521,23 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/InitTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct InitTransactionsSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions>
-                        tonic::server::UnaryService<super::InitTransactionsRequest>
-                        for InitTransactionsSvc<T>
-                    {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::InitTransactionsRequest>
+                    for InitTransactionsSvc<T> {
                         type Response = super::InitTransactionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::InitTransactionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Transactions>::init_transactions(&inner, request).await
+                                <T as Transactions>::init_transactions(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -14571,16 +16567,23 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/Commit" => {
                     #[allow(non_camel_case_types)]
                     struct CommitSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::CommitRequest> for CommitSvc<T> {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::CommitRequest>
+                    for CommitSvc<T> {
                         type Response = super::CommitResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CommitRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Transactions>::commit(&inner, request).await };
+                            let fut = async move {
+                                <T as Transactions>::commit(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14609,16 +16612,23 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/Prepare" => {
                     #[allow(non_camel_case_types)]
                     struct PrepareSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::PrepareRequest> for PrepareSvc<T> {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::PrepareRequest>
+                    for PrepareSvc<T> {
                         type Response = super::PrepareResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PrepareRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Transactions>::prepare(&inner, request).await };
+                            let fut = async move {
+                                <T as Transactions>::prepare(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14647,16 +16657,23 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/Decide" => {
                     #[allow(non_camel_case_types)]
                     struct DecideSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::DecideRequest> for DecideSvc<T> {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::DecideRequest>
+                    for DecideSvc<T> {
                         type Response = super::DecideResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DecideRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Transactions>::decide(&inner, request).await };
+                            let fut = async move {
+                                <T as Transactions>::decide(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14685,16 +16702,22 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/Check" => {
                     #[allow(non_camel_case_types)]
                     struct CheckSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::CheckRequest> for CheckSvc<T> {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::CheckRequest> for CheckSvc<T> {
                         type Response = super::CheckResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CheckRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Transactions>::check(&inner, request).await };
+                            let fut = async move {
+                                <T as Transactions>::check(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -14723,19 +16746,23 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/ListTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct ListTransactionsSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions>
-                        tonic::server::UnaryService<super::ListTransactionsRequest>
-                        for ListTransactionsSvc<T>
-                    {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::ListTransactionsRequest>
+                    for ListTransactionsSvc<T> {
                         type Response = super::ListTransactionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListTransactionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Transactions>::list_transactions(&inner, request).await
+                                <T as Transactions>::list_transactions(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -14765,11 +16792,15 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/GetTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct GetTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionRequest>
-                        for GetTransactionSvc<T>
-                    {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::TransactionRequest>
+                    for GetTransactionSvc<T> {
                         type Response = super::TransactionStatus;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransactionRequest>,
@@ -14806,18 +16837,23 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/AbortTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct AbortTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionRequest>
-                        for AbortTransactionSvc<T>
-                    {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::TransactionRequest>
+                    for AbortTransactionSvc<T> {
                         type Response = super::DecideResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransactionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Transactions>::abort_transaction(&inner, request).await
+                                <T as Transactions>::abort_transaction(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -14847,18 +16883,23 @@ pub mod transactions_server {
                 "/weir.v1.Transactions/ResumeTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct ResumeTransactionSvc<T: Transactions>(pub Arc<T>);
-                    impl<T: Transactions> tonic::server::UnaryService<super::TransactionRequest>
-                        for ResumeTransactionSvc<T>
-                    {
+                    impl<
+                        T: Transactions,
+                    > tonic::server::UnaryService<super::TransactionRequest>
+                    for ResumeTransactionSvc<T> {
                         type Response = super::DecideResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransactionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as Transactions>::resume_transaction(&inner, request).await
+                                <T as Transactions>::resume_transaction(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -14885,16 +16926,25 @@ pub mod transactions_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -15057,10 +17107,10 @@ pub mod balancing_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Any broker takes these calls, and passes them to the controller. They need the grant Administer.
     #[derive(Debug, Clone)]
     pub struct BalancingClient<T> {
@@ -15100,13 +17150,14 @@ pub mod balancing_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             BalancingClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -15146,13 +17197,21 @@ pub mod balancing_client {
             &mut self,
             request: impl tonic::IntoRequest<super::GetBalanceRequest>,
         ) -> std::result::Result<tonic::Response<super::Balance>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Balancing/GetBalance");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Balancing/GetBalance",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Balancing", "GetBalance"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Balancing", "GetBalance"));
             self.inner.unary(req, path, codec).await
         }
         /// Begins to move a replica, or the leadership, of one partition. Balancing then leaves the
@@ -15161,15 +17220,25 @@ pub mod balancing_client {
         pub async fn move_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::MovePartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::MovePartitionResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::MovePartitionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Balancing/MovePartition");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Balancing/MovePartition",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Balancing", "MovePartition"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Balancing", "MovePartition"));
             self.inner.unary(req, path, codec).await
         }
         /// Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
@@ -15178,15 +17247,25 @@ pub mod balancing_client {
         pub async fn cancel_move(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelMoveRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelMoveResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelMoveResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/weir.v1.Balancing/CancelMove");
+            let path = http::uri::PathAndQuery::from_static(
+                "/weir.v1.Balancing/CancelMove",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("weir.v1.Balancing", "CancelMove"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("weir.v1.Balancing", "CancelMove"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -15198,7 +17277,7 @@ pub mod balancing_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BalancingServer.
@@ -15215,14 +17294,20 @@ pub mod balancing_server {
         async fn move_partition(
             &self,
             request: tonic::Request<super::MovePartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::MovePartitionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MovePartitionResponse>,
+            tonic::Status,
+        >;
         /// Cancels the move of a replica, so that the partition keeps the replicas that it had. Balancing
         /// then leaves it alone for 24 hours. Fails with the reason MOVE_REFUSED if no replica is moving,
         /// if the move is a repair or a drain, or if its source is down. Requires feature level 11.
         async fn cancel_move(
             &self,
             request: tonic::Request<super::CancelMoveRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelMoveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelMoveResponse>,
+            tonic::Status,
+        >;
     }
     /// Any broker takes these calls, and passes them to the controller. They need the grant Administer.
     #[derive(Debug)]
@@ -15246,7 +17331,10 @@ pub mod balancing_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -15301,16 +17389,23 @@ pub mod balancing_server {
                 "/weir.v1.Balancing/GetBalance" => {
                     #[allow(non_camel_case_types)]
                     struct GetBalanceSvc<T: Balancing>(pub Arc<T>);
-                    impl<T: Balancing> tonic::server::UnaryService<super::GetBalanceRequest> for GetBalanceSvc<T> {
+                    impl<
+                        T: Balancing,
+                    > tonic::server::UnaryService<super::GetBalanceRequest>
+                    for GetBalanceSvc<T> {
                         type Response = super::Balance;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetBalanceRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Balancing>::get_balance(&inner, request).await };
+                            let fut = async move {
+                                <T as Balancing>::get_balance(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -15339,11 +17434,15 @@ pub mod balancing_server {
                 "/weir.v1.Balancing/MovePartition" => {
                     #[allow(non_camel_case_types)]
                     struct MovePartitionSvc<T: Balancing>(pub Arc<T>);
-                    impl<T: Balancing> tonic::server::UnaryService<super::MovePartitionRequest>
-                        for MovePartitionSvc<T>
-                    {
+                    impl<
+                        T: Balancing,
+                    > tonic::server::UnaryService<super::MovePartitionRequest>
+                    for MovePartitionSvc<T> {
                         type Response = super::MovePartitionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::MovePartitionRequest>,
@@ -15380,16 +17479,23 @@ pub mod balancing_server {
                 "/weir.v1.Balancing/CancelMove" => {
                     #[allow(non_camel_case_types)]
                     struct CancelMoveSvc<T: Balancing>(pub Arc<T>);
-                    impl<T: Balancing> tonic::server::UnaryService<super::CancelMoveRequest> for CancelMoveSvc<T> {
+                    impl<
+                        T: Balancing,
+                    > tonic::server::UnaryService<super::CancelMoveRequest>
+                    for CancelMoveSvc<T> {
                         type Response = super::CancelMoveResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CancelMoveRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Balancing>::cancel_move(&inner, request).await };
+                            let fut = async move {
+                                <T as Balancing>::cancel_move(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -15415,16 +17521,25 @@ pub mod balancing_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }

@@ -4,12 +4,14 @@
 //! bucket only as [`Objects`], and the broker only as a [`Host`], so the simulation runs this code.
 
 pub mod archiver;
+mod cold;
 mod error;
 pub mod format;
 mod objects;
 mod reader;
 
 pub use archiver::{Archiver, Host};
+pub use cold::{ColdLog, ColdReader, Spawn};
 pub use error::ArchiveError;
 pub use objects::Objects;
 pub use reader::{Archive, RecoveredGroup};

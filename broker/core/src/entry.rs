@@ -10,7 +10,7 @@
 //! | 9..13 | record count |
 //! | 13..21 | append time, ms since the epoch by the leader's clock |
 
-use crate::archive::segments::Archived;
+use crate::archive::segments::{Archived, LocalCut};
 use crate::features::{
     FeatureLevel, LEVEL_ADMINISTRATION, LEVEL_ARCHIVE, LEVEL_BASE, LEVEL_KAFKA, LEVEL_REACH,
     LEVEL_RESTORE, LEVEL_SAFEGUARDS, LEVEL_TRANSACTIONS, UnknownRecord,
@@ -390,6 +390,9 @@ pub struct Control {
     /// Lists a segment of the archive; feature level 11.
     #[prost(message, optional, boxed, tag = "90")]
     pub archived: Option<Box<Archived>>,
+    /// Leaves records to the archive; feature level 11.
+    #[prost(message, optional, tag = "91")]
+    pub local_cut: Option<LocalCut>,
     /// Feature level of the record; omitted for the first one.
     #[prost(uint32, tag = "15")]
     pub level: u32,
@@ -413,6 +416,7 @@ impl Control {
             dates_visibility,
             forget_stamps,
             archived,
+            local_cut,
             level,
         } = self;
         let compaction =
@@ -423,7 +427,8 @@ impl Control {
         let levels = levels.chain((*forget_aborted_before > 0).then_some(LEVEL_SAFEGUARDS));
         let levels = levels.chain(dates_visibility.then_some(LEVEL_SAFEGUARDS));
         let levels = levels.chain(forget_stamps.as_ref().map(|_| LEVEL_SAFEGUARDS));
-        let levels = levels.chain(archived.as_ref().map(|_| LEVEL_ARCHIVE));
+        let levels =
+            levels.chain((archived.is_some() || local_cut.is_some()).then_some(LEVEL_ARCHIVE));
         let restore = (*skip > 0 || seal.is_some()).then_some(LEVEL_RESTORE);
         let transactions = (reserve.is_some() || step.is_some() || settled.is_some())
             .then_some(LEVEL_TRANSACTIONS);

@@ -29,7 +29,9 @@ struct Part {
 
 impl Archiver {
     /// Writes what it can in half the time of a hold, and then ends the holds.
-    pub(super) async fn journal(&self, order: JournalOrder) -> Journaled {
+    pub(super) async fn journal(&self, mut order: JournalOrder) -> Journaled {
+        self.set_recorded(order.archive, std::mem::take(&mut order.recorded));
+
         let mut groups = BTreeMap::new();
         let work = self.write_journals(&order, &mut groups);
         let outcome = self.host.within(self.settings.limits.hold_ms / 2, work).await;
@@ -114,7 +116,7 @@ fn plan(node: &Node, hold: u64, order: &GroupOrder, point: PointMark) -> Option<
     let continued = previous.filter(|_| !plan.has_base());
     let before = continued.unwrap_or(GroupRecord { base: point, ..Default::default() });
     let chain = Chain { index, term: plan.term, ..before.chain };
-    Some(Pending { plan, record: GroupRecord { chain, leader_term, ..before } })
+    Some(Pending { plan, record: GroupRecord { chain, leader_term, covered_offset, ..before } })
 }
 
 /// Adds pieces to a journal until it is full. It may wait for the disk.

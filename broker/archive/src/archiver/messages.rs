@@ -6,12 +6,13 @@ use crate::format::{GroupRecord, PointMark};
 use std::collections::BTreeMap;
 use weir_core::archive::points::verdict::Report;
 use weir_core::archive::points::{Answer, CallId, ClosingId, Request};
+use weir_core::ids::RaftGroupId;
 
 #[derive(Clone, prost::Message)]
 pub(super) struct Question {
     #[prost(uint64, tag = "1")]
     pub(super) from: u64,
-    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5, 6, 7")]
     pub(super) kind: Option<QuestionKind>,
 }
 
@@ -25,6 +26,23 @@ pub(super) enum QuestionKind {
     Release(Release),
     #[prost(message, tag = "5")]
     Journal(JournalOrder),
+    /// Asks a leader to let the records before these offsets leave the disks.
+    #[prost(message, tag = "6")]
+    Evict(GroupOffsets),
+    #[prost(bool, tag = "7")]
+    CountCold(bool),
+}
+
+#[derive(Clone, prost::Message)]
+pub(super) struct GroupOffsets {
+    #[prost(btree_map = "uint64, uint64", tag = "1")]
+    pub(super) offsets: BTreeMap<u64, u64>,
+}
+
+impl GroupOffsets {
+    pub(super) fn into_pairs(self) -> impl Iterator<Item = (RaftGroupId, u64)> {
+        self.offsets.into_iter().map(|(group, offset)| (RaftGroupId(group), offset))
+    }
 }
 
 #[derive(Clone, Copy, prost::Message)]
@@ -47,6 +65,9 @@ pub(super) struct JournalOrder {
     pub(super) holds: Vec<u64>,
     #[prost(message, repeated, tag = "4")]
     pub(super) groups: Vec<GroupOrder>,
+    /// How far the segments of the parent reach, for the groups that the broker leads.
+    #[prost(message, required, tag = "5")]
+    pub(super) recorded: GroupOffsets,
 }
 
 #[derive(Clone, Copy, prost::Message)]
@@ -66,7 +87,7 @@ pub(super) struct GroupOrder {
 
 #[derive(Clone, prost::Message)]
 pub(super) struct Reply {
-    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5")]
     pub(super) kind: Option<ReplyKind>,
 }
 
@@ -80,6 +101,8 @@ pub(super) enum ReplyKind {
     Report(Report),
     #[prost(message, tag = "4")]
     Journaled(Journaled),
+    #[prost(uint64, tag = "5")]
+    Cold(u64),
 }
 
 /// The groups whose pieces are in the bucket, and what has kept others out.
@@ -150,7 +173,7 @@ impl ReplyKind {
             Self::Present(_) => Some(Answer::Present),
             Self::Paused(closing) => Some(Answer::Paused(ClosingId(closing))),
             Self::Report(report) => Some(Answer::Report(report)),
-            Self::Journaled(_) => None,
+            Self::Journaled(_) | Self::Cold(_) => None,
         }
     }
 }

@@ -7,6 +7,7 @@
 //! | `ownership.rs` | the controller's proof that the archive is its cluster's |
 //! | `pause.rs`, `points.rs` | the controller's way to a point |
 //! | `sweep.rs` | the horizon, and the deletion of what only earlier points need |
+//! | `tiering.rs` | the relief of a disk that fills up, and the indexes that retention needs |
 //! | `status.rs` | what the controller reports |
 //! | `host.rs`, `messages.rs` | the broker, and the questions to other ones |
 
@@ -19,6 +20,7 @@ mod points;
 mod segments;
 mod status;
 mod sweep;
+mod tiering;
 
 pub use host::{Event, Host, ObjectKind};
 pub use status::{State, Status};
@@ -91,7 +93,9 @@ impl Archiver {
             self.upload_segments(),
             self.measure(),
             self.take_points(),
-            self.sweep()
+            self.sweep(),
+            self.relieve_disk(),
+            self.refine_indexes()
         );
     }
 
@@ -107,6 +111,11 @@ impl Archiver {
             QuestionKind::Journal(order) => {
                 return Some(ReplyKind::Journaled(self.journal(order).await));
             }
+            QuestionKind::Evict(offsets) => {
+                self.evict(offsets);
+                return Some(ReplyKind::Present(true));
+            }
+            QuestionKind::CountCold(_) => return self.count_cold().await.map(ReplyKind::Cold),
             QuestionKind::RollCall(call) => (call, Request::RollCall),
             QuestionKind::Pause(call) => (call, Request::Pause),
             QuestionKind::Release(release) => {

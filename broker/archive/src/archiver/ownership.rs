@@ -50,13 +50,16 @@ impl Archiver {
         if let Some(root) = found.as_ref().filter(|root| root.cluster_id != meta.cluster_id) {
             return Err(ArchiveError::InUse(root.cluster_id.clone()));
         }
+        let kept = self.needed_archive(meta, found.as_ref()).await?;
         self.probe().await?;
 
         let id = match found {
             Some(root) => root.id,
             None => {
-                let root =
-                    Root { id: self.host.random().max(1), cluster_id: meta.cluster_id.clone() };
+                let root = Root {
+                    id: kept.unwrap_or_else(|| self.host.random().max(1)),
+                    cluster_id: meta.cluster_id.clone(),
+                };
                 if !self.create(ObjectWriter::of(ROOT.to_owned(), &root)).await? {
                     return Err(ArchiveError::Interrupted(
                         "another broker has begun it".to_owned(),
@@ -67,6 +70,27 @@ impl Archiver {
         };
         self.shared.lock().seen_archive = id;
         Ok(id)
+    }
+
+    /// Refuses to leave an archive that has the only copy of a record. Returns its id if only its
+    /// root is missing.
+    async fn needed_archive(
+        &self,
+        meta: &MetadataState,
+        found: Option<&Root>,
+    ) -> Result<Option<u64>, ArchiveError> {
+        let left = meta.archive().filter(|claim| found.is_none_or(|root| root.id != claim.archive));
+        let Some(ArchiveClaim { archive, url, .. }) = left else { return Ok(None) };
+        if !self.has_cold_records().await? {
+            return Ok(None);
+        }
+
+        if found.is_none() && *url == self.settings.url {
+            return Ok(Some(*archive));
+        }
+        Err(ArchiveError::Unsuitable(format!(
+            "some records are only in {url}; return to that url, or copy all its objects to this one"
+        )))
     }
 
     /// Refuses a store that overwrites objects, or lets none be deleted.

@@ -57,7 +57,7 @@ impl Archiver {
     }
 }
 
-fn running_brokers(node: &Node) -> BTreeSet<BrokerId> {
+pub(super) fn running_brokers(node: &Node) -> BTreeSet<BrokerId> {
     let brokers = node.metadata().brokers.keys().copied().map(BrokerId);
     brokers.filter(|id| *id == node.broker() || !node.is_silent(*id, SILENCE_MS)).collect()
 }

@@ -150,7 +150,7 @@ impl Archiver {
             archive,
             point,
             holds: holds.clone(),
-            groups: Vec::new(),
+            ..Default::default()
         };
         let mut orders =
             BTreeMap::from_iter(noted.holds.iter().map(|(at, holds)| (*at, order(holds))));
@@ -164,9 +164,11 @@ impl Archiver {
                 journals.behind.insert(group);
             }
 
-            if self.needs_piece(end, previous, point.time_ms)
-                && let Some(order) = orders.get_mut(&BrokerId(end.broker))
-            {
+            let Some(order) = orders.get_mut(&BrokerId(end.broker)) else { continue };
+            let recorded =
+                previous.map(|record| record.covered_offset).filter(|at| *at > end.start_offset);
+            order.recorded.offsets.extend(recorded.map(|offset| (group, offset)));
+            if self.needs_piece(end, previous, point.time_ms) {
                 let (leader_term, index, covered_offset) =
                     (end.term, end.index, end.covered_offset(archive));
                 order.groups.push(GroupOrder {

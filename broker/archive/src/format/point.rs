@@ -58,6 +58,9 @@ pub struct GroupRecord {
     /// The point for which the base was written.
     #[prost(message, required, tag = "4")]
     pub base: PointMark,
+    /// Offset before which a partition's kept records are in the segments that it lists.
+    #[prost(uint64, tag = "5")]
+    pub covered_offset: u64,
 }
 
 /// All stored groups of a cluster at one instant. It can be read without any other point.

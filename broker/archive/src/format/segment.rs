@@ -5,7 +5,7 @@ use bytes::Bytes;
 use std::ops::Range;
 use weir_core::archive::segments::{Extent, Segment, SegmentName};
 use weir_core::archive::uploads::ArchivedBatch;
-use weir_core::batch::max_timestamp_ms;
+use weir_core::batch::{HEADER_BYTES, max_timestamp_ms};
 use weir_core::ids::RaftGroupId;
 use weir_core::replica::tail::LogBatch;
 
@@ -149,5 +149,6 @@ fn extent_of(batch: &LogBatch) -> Extent {
         last_time_ms: batch.append_time_ms,
         max_timestamp_ms: max_timestamp_ms(&batch.data),
         last_term: batch.term,
+        has_undated: max_timestamp_ms(&batch.data) == -1 && batch.data.len() > HEADER_BYTES,
     }
 }

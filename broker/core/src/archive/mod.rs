@@ -6,8 +6,10 @@
 //! | `segments.rs` | which segments a partition lists |
 //! | `uploads.rs` | when a leader uploads a segment, and with what |
 //! | `pieces.rs` | what a journal gets of a group |
+//! | `eviction.rs` | which archived records leave a disk that fills up |
 //! | `points/` | the pause that makes a point exact |
 
+pub mod eviction;
 pub mod pieces;
 pub mod points;
 pub mod segments;

@@ -71,6 +71,9 @@ pub struct Extent {
     /// Term of the last batch.
     #[prost(uint64, tag = "7")]
     pub last_term: u64,
+    /// Whether a batch has records, and does not declare their largest timestamp.
+    #[prost(bool, tag = "8")]
+    pub has_undated: bool,
 }
 
 impl Extent {
@@ -84,6 +87,7 @@ impl Extent {
             last_time_ms: self.last_time_ms.max(next.last_time_ms),
             max_timestamp_ms: self.max_timestamp_ms.max(next.max_timestamp_ms),
             last_term: next.last_term,
+            has_undated: self.has_undated || next.has_undated,
         }
     }
 }
@@ -119,6 +123,28 @@ pub struct Archived {
     pub segment: Option<Segment>,
 }
 
+/// The offsets before which records are left to the archive; feature level 11. They never fall.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct LocalCut {
+    /// Each replica removes the records before this offset, up to a checkpoint of its own.
+    #[prost(uint64, tag = "1")]
+    pub removed_offset: u64,
+    /// A new replica need not copy the records before this offset. It is at least the other one.
+    #[prost(uint64, tag = "2")]
+    pub cold_offset: u64,
+}
+
+impl LocalCut {
+    /// Returns the larger of each offset.
+    pub(crate) fn max_with(self, other: Self) -> Self {
+        let removed_offset = self.removed_offset.max(other.removed_offset);
+        Self {
+            removed_offset,
+            cold_offset: self.cold_offset.max(other.cold_offset).max(removed_offset),
+        }
+    }
+}
+
 /// Adjacent segments of one archive. If there are any, the first one contains the start of the log.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct SegmentList {
@@ -128,6 +154,8 @@ pub struct SegmentList {
     last_name: SegmentName,
     #[prost(message, repeated, tag = "3")]
     segments: Vec<Segment>,
+    #[prost(message, required, tag = "4")]
+    local_cut: LocalCut,
 }
 
 impl SegmentList {
@@ -156,8 +184,32 @@ impl SegmentList {
         self.segments.last().map_or(0, |last| last.extent.end)
     }
 
-    /// Applies a record to the list of a log whose kept and decided offsets are `log`.
+    /// What is left to the archive.
+    pub fn local_cut(&self) -> LocalCut {
+        self.local_cut
+    }
+
+    /// Offset before which records may be on no disk.
+    pub fn cold_offset(&self) -> u64 {
+        self.local_cut.cold_offset
+    }
+
+    /// Applies a local cut, unless it passes the segments.
+    pub(crate) fn cut_locally(&mut self, cut: LocalCut) {
+        if cut.cold_offset.max(cut.removed_offset) <= self.end() {
+            self.local_cut = self.local_cut.max_with(cut);
+        }
+    }
+
+    /// Applies a record to the list of a log whose kept and decided offsets are `log`. A list with
+    /// cold records is neither emptied nor moved to another archive.
     pub(crate) fn apply(&mut self, record: &Archived, log: Range<u64>) {
+        if self.cold_offset() > log.start
+            && record.segment.and(Some(record.archive)) != Some(self.archive)
+        {
+            return;
+        }
+
         let Some(segment) = record.segment else { return self.clear() };
         let Some(replaced) = self.place_of(record.archive, &segment, log) else { return };
 
@@ -248,6 +300,24 @@ mod tests {
         assert_eq!(add(7, 8, 3, 30), [(3, 30), (30, 40)]);
         assert_eq!(add(8, 9, 40, 50).len(), 2, "another archive lacks the start");
         assert_eq!(add(8, 1, 5, 9), [(5, 9)]);
+    }
+
+    #[test]
+    fn segments_with_cold_records_stay_until_the_start_has_passed_these() {
+        let mut list = SegmentList::default();
+        list.apply(&record(7, 1, 0, 10), 0..100);
+        list.cut_locally(LocalCut { removed_offset: 11, cold_offset: 0 });
+        assert_eq!(list.cold_offset(), 0, "no segment has offset 10");
+        list.cut_locally(LocalCut { removed_offset: 8, cold_offset: 0 });
+        list.cut_locally(LocalCut { removed_offset: 2, cold_offset: 3 });
+        assert_eq!(list.local_cut(), LocalCut { removed_offset: 8, cold_offset: 8 });
+
+        for other in [record(8, 2, 0, 20), Archived { archive: 7, segment: None }] {
+            list.apply(&other, 7..100);
+            assert_eq!(offsets(&list), [(0, 10)]);
+        }
+        list.apply(&record(8, 2, 0, 20), 8..100);
+        assert_eq!(offsets(&list), [(0, 20)]);
     }
 
     proptest! {

@@ -2,7 +2,7 @@
 
 use super::segments::{Segment, SegmentName};
 use super::{ArchiveLimits, LogSource};
-use crate::batch::is_transactional;
+use crate::batch::{emptied, is_transactional};
 use crate::ids::RaftGroupId;
 use crate::machine::partition::transactions::AbortedRanges;
 use crate::replica::tail::{Isolation, LogBatch};
@@ -42,6 +42,17 @@ pub struct ArchivedBatch {
     pub batch: LogBatch,
     /// Whether its transaction is aborted.
     pub is_aborted: bool,
+}
+
+impl ArchivedBatch {
+    /// Returns the batch as a reader sees it.
+    pub fn seen_with(self, isolation: Isolation) -> LogBatch {
+        let Self { batch, is_aborted } = self;
+        if is_aborted && isolation == Isolation::Committed {
+            return LogBatch { data: emptied(batch.count), ..batch };
+        }
+        batch
+    }
 }
 
 /// Reads decided batches of a log.

@@ -41,6 +41,10 @@ impl Node {
         self.release_logs();
     }
 
+    pub(super) fn is_archiving(&self) -> bool {
+        self.archiving.limits.is_some()
+    }
+
     /// Returns the next segment that is due in `archive`, except for the `busy` groups.
     pub fn plan_upload(&mut self, archive: u64, busy: &BTreeSet<RaftGroupId>) -> Option<Upload> {
         let limits = self.archiving.limits?;
@@ -53,7 +57,15 @@ impl Node {
             let groups = self.groups.range_mut(turn).map(|(_, group)| group);
             let mut led =
                 groups.filter(|g| g.serves() && !g.is_volatile && !busy.contains(&g.id()));
-            led.find_map(|group| group.plan_upload(claim, &limits, self.now.mono_ms, &mut self.ops))
+            led.find_map(|group| {
+                // Records must be in segments before they can leave the disks.
+                let spec = &self.meta.topic_of(group.id())?.spec;
+                let local_ms =
+                    Some(spec.local_retention_ms).filter(|ms| *ms > 0 && spec.may_leave_disks());
+                let segment_ms = limits.segment_ms.min(local_ms.unwrap_or(u64::MAX));
+                let limits = ArchiveLimits { segment_ms, ..limits };
+                group.plan_upload(claim, &limits, self.now.mono_ms, &mut self.ops)
+            })
         })?;
 
         self.archiving.last_upload = upload.group;
@@ -76,6 +88,9 @@ impl Node {
     /// Offset from which a partition keeps its tombstones for the archive, which may have the
     /// records that they delete.
     pub(super) fn tombstones_needed_from(&self, group: &Replica) -> Option<u64> {
+        if group.has_cold_records() {
+            return Some(0);
+        }
         self.archiving.limits?;
         Some(group.covered_offset(self.meta.archive().map_or(0, |claim| claim.archive)))
     }

@@ -67,6 +67,11 @@ impl Node {
         self.balancing.reporter.used_bytes = capacity_bytes.saturating_sub(free_bytes);
     }
 
+    /// Capacity and used bytes of the disk, as the first shard knows them.
+    pub fn disk_use(&self) -> (u64, u64) {
+        (self.balancing.reporter.capacity_bytes, self.balancing.reporter.used_bytes)
+    }
+
     /// The moves and the brokers' figures; `None` unless this broker is the controller.
     pub fn balance_status(&self) -> Option<BalanceStatus> {
         Some(progress::status(self.planner()?, &self.situation()))

@@ -16,6 +16,7 @@ use crate::node::Node;
 use crate::node::catch_up::Lag;
 use crate::node::incarnation::members;
 use crate::node::leaders::ANNOUNCE_TICKS;
+use crate::node::tiering::ColdStart;
 use crate::replica::Replica;
 use crate::replica::log::CheckpointInfo;
 use crate::replica::membership::Step;
@@ -258,6 +259,7 @@ impl Node {
             self.disk.is_low() && self.groups.get(&id).is_some_and(|g| g.profile().needs_space);
         let cause = self.resignation_cause(lacks_space);
         let may_delete = self.may_delete_replicas(id, &assignment);
+        self.shorten_copy(id, &assignment);
         let Some(group) = self.groups.get_mut(&id) else { return };
         let term = group.term();
         // The successor of this replica starts here without data. Until it has caught up, a replica
@@ -371,33 +373,49 @@ impl Node {
         let meta = self.meta.clone();
         let Some(found) = meta.topic(topic).filter(|found| found.staged.is_none()) else { return };
         let tail = group.log().tail();
+        let cold_starts = &mut self.cold_starts;
         let begin = |s: &Subscription| {
             let restored = staged_id(if found.spec.schedule_for.is_empty() { &s.name } else { "" });
             if state.cursors.get(restored).is_some() {
                 let snapshot_of = restored;
-                return CursorUpdate { subscription: s.id, snapshot_of, ..Default::default() };
+                return Some(CursorUpdate {
+                    subscription: s.id,
+                    snapshot_of,
+                    ..Default::default()
+                });
             }
             // A subscription misses nothing of a partition that was created after it. A snapshot
             // counts as old as its subscription.
             let since = if s.snapshot_of == 0 { s.id } else { s.snapshot_of };
             let all = s.spec.start() == Start::Earliest || id.0 > since;
-            let start = if let Some(start_ms) = s.spec.start_ms {
-                group.log().offset_at(start_ms).min(state.stable_offset()).max(tail.start_offset())
+            let known = s.snapshot_of != 0 && state.cursors.get(s.snapshot_of).is_some();
+            let start = if let Some(time_ms) = s.spec.start_ms.filter(|_| !known) {
+                let start = ColdStart { group: id, subscription: SubscriptionId(s.id), time_ms };
+                let found = match group.is_cold_at(time_ms) {
+                    true => (*cold_starts.entry(start).or_default())?,
+                    false => group.log().offset_at(time_ms),
+                };
+                found.min(state.stable_offset()).max(tail.start_offset())
             } else if all {
                 tail.start_offset()
             } else {
                 state.stable_offset()
             };
-            let known = s.snapshot_of != 0 && state.cursors.get(s.snapshot_of).is_some();
             let seek = (!known).then_some(start);
             let snapshot_of = if known { s.snapshot_of } else { 0 };
             let has_mark = s.queue.is_some() && meta.feature_level() >= LEVEL_SAFEGUARDS;
             let delivered = has_mark.then(Default::default);
-            CursorUpdate { subscription: s.id, seek, snapshot_of, delivered, ..Default::default() }
+            Some(CursorUpdate {
+                subscription: s.id,
+                seek,
+                snapshot_of,
+                delivered,
+                ..Default::default()
+            })
         };
         let new = meta.subscriptions_of(topic).filter(|s| state.cursors.get(s.0).is_none());
         let mut cursors: Vec<CursorUpdate> =
-            new.filter_map(|s| meta.subscription_by_id(s)).map(begin).collect();
+            new.filter_map(|s| meta.subscription_by_id(s)).filter_map(begin).collect();
         // An earlier leader may have known subscriptions that the metadata here lacks yet.
         let is_known = |id: &u64| *id <= meta.last_id || *id >= STAGED_IDS;
         if !state.cursors.iter().all(|(id, _)| is_known(&id)) {
@@ -443,11 +461,16 @@ impl Node {
             0 => u64::MAX,
             ms => (ms / 16).max(1_000),
         };
+        let interval = match topic.spec.local_retention_ms {
+            ms if ms > 0 && group.has_new_records() => interval.min((ms / 16).max(1_000)),
+            _ => interval,
+        };
         let due = |c: CheckpointInfo| c.append_time_ms.saturating_add(interval) <= self.now.log_ms;
         if newest.is_some_and(due) {
             group.checkpoint(&mut self.ops);
         }
         self.decide_cut(id, topic, None);
+        self.enforce_local_retention(id);
         self.remove_cut(id);
     }
 
@@ -492,14 +515,21 @@ impl Node {
         let found =
             found.max(forced).max(deleted.filter(|_| state.cut.offset > 0).map(|c| c.index));
         let Some(point) = points.iter().find(|c| Some(c.index) == found).copied() else {
-            return false;
+            let cold = group.cold_points().into_iter().skip(1);
+            let found = retention::cut(cold, &topic.spec, group.total_bytes(), now_ms, keep);
+            if let Some(offset) = found {
+                group.propose_cut(Cut { index: 0, offset }, stamp_ms);
+                self.dirty.insert(id);
+            }
+            return found.is_some();
         };
         let freed = point.log_bytes.saturating_sub(group.log().oldest().map_or(0, |c| c.log_bytes));
         let removes_damage = !group.log().tail().expects_repair(point.index);
         // Without a minimum, the record of each cut would be a reason for the next one.
         let is_useful =
             point.next_offset > state.cut.offset || freed >= CUT_BYTES_MIN || removes_damage;
-        let cuts = is_useful && point.index > state.cut.index;
+        let is_new = point.index > state.cut.index || point.next_offset > state.cut.offset;
+        let cuts = is_useful && is_new;
         if cuts {
             group.propose_cut(Cut { index: point.index, offset: point.next_offset }, stamp_ms);
             self.dirty.insert(id);

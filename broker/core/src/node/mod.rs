@@ -15,6 +15,7 @@
 //! | `cleaner.rs`, `compaction.rs` | compaction of topics |
 //! | `aborted.rs` | aborted batches that neither retention nor compaction removes |
 //! | `archive.rs` | segments that are due, and the logs that a point holds |
+//! | `tiering.rs` | records that leave the disks for the archive |
 //! | `repair_state.rs`, `repair.rs` | damaged entries, and the search for their copies |
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `balancing.rs` | reports of bytes and load, and the controller's planner |
@@ -63,6 +64,7 @@ mod seals;
 pub mod shards;
 pub mod status;
 mod sync_times;
+pub mod tiering;
 mod transactions;
 mod vitals;
 mod volatile;
@@ -92,6 +94,7 @@ use crate::node::repair_state::Repairs;
 use crate::node::rounds::Rounds;
 use crate::node::shards::{FIRST_SHARD, Shards};
 use crate::node::sync_times::Syncs;
+use crate::node::tiering::ColdStart;
 use crate::node::vitals::Board;
 use crate::node::volatile::Volatile;
 use crate::replica::{PendingPersist, Replica};
@@ -160,6 +163,8 @@ pub struct Node {
     catch_up: CatchUp,
     cleaner: Cleaner,
     clocks: Clocks,
+    /// Starts of subscriptions that wait for a search in the archive, and their results.
+    cold_starts: BTreeMap<ColdStart, Option<u64>>,
     controller: Controller,
     outages: Outages,
     /// The tick at which each broker was first in the metadata. A new one needs time to answer.
@@ -312,6 +317,7 @@ impl Node {
             catch_up: CatchUp::new(&limits, now.mono_ms),
             cleaner: Cleaner::default(),
             clocks: Clocks::new(limits.clock_offset_ms_max),
+            cold_starts: BTreeMap::new(),
             controller: Controller::default(),
             outages: Outages::default(),
             known_since: BTreeMap::new(),

@@ -49,6 +49,10 @@ impl Replica {
         ops: &mut Vec<WriteOp>,
     ) -> Option<Upload> {
         let state = self.machine().partition()?;
+        if state.has_cold_records() && state.segments.archive() != claim.archive {
+            return None;
+        }
+
         let material = match full_index(state.segments.segments_in(claim.archive), limits) {
             Some(segments) => Material::Index(segments.to_vec()),
             None => self.due_batches(claim.archive, limits, now_ms, ops)?,

@@ -1,5 +1,6 @@
 //! Sizes of backlogs. The size of a backlog is that of the log from its oldest message on, because
-//! retention can remove nothing of it. It is known at checkpoints, and interpolated between them.
+//! retention can remove nothing of it. It is known at checkpoints and at the bounds of cold
+//! segments, and interpolated between them.
 //! The bound of a queue is about its messages, so the acknowledged ones do not count there.
 
 use crate::ids::SubscriptionId;
@@ -26,7 +27,8 @@ fn interpolate(points: impl Iterator<Item = (u64, u64)>, x: u64) -> u64 {
 impl Replica {
     /// Offsets with the bytes of log before them.
     fn sizes(&self) -> impl Iterator<Item = (u64, u64)> {
-        let checkpoints = self.sized_checkpoints().map(|c| (c.next_offset, c.log_bytes));
+        let checkpoints = self.cold_points().into_iter().chain(self.sized_checkpoints());
+        let checkpoints = checkpoints.map(|c| (c.next_offset, c.log_bytes));
         checkpoints.chain([(self.machine().next_offset(), self.total_bytes())])
     }
 

@@ -1,6 +1,7 @@
 //! Checkpoints of the applied state. A replica writes one after every `checkpoint_bytes` of log,
 //! and of a log without readers also after `checkpoint_entries`. It restarts from the newest. If it
-//! lacks entries that the leader has removed, it receives the leader's oldest checkpoint.
+//! lacks entries that the leader has removed, it receives the leader's oldest checkpoint, or the
+//! newest one whose earlier records are left to the archive.
 
 use crate::effects::{Effects, ReplicaEvent};
 use crate::replica::Replica;
@@ -44,7 +45,7 @@ impl Replica {
         }
         self.publish_transactions();
         self.raft.mut_store().install(checkpoint);
-        self.log().tail().raise_start_offset(self.machine().start_offset());
+        self.publish_start();
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! What only a leader knows: the end of its log, and the requests that wait for their entries.
 
 use crate::effects::{Effects, Reply};
+use crate::entry::Cut;
 use crate::entry::{EntryContext, EntryKind};
 use crate::ids::Ticket;
 use crate::machine::channel::Receipt;
@@ -52,8 +53,8 @@ impl LeaderState {
 pub(super) struct PartitionLeader {
     pub(super) next_offset: u64,
     pub(super) producers: ProducerTable,
-    /// Index up to which the newest proposed cut removes entries.
-    pub(super) cut: u64,
+    /// How far the proposed cuts reach.
+    pub(super) cut: Cut,
     /// Last index at which a change of a cursor may have been proposed. The cursors are complete
     /// once it is applied.
     pub(super) cursors_from: u64,

@@ -121,6 +121,7 @@ impl GroupLog {
         tail.set_term_before(newest.map(|c| c.term));
         tail.set_high_watermark(newest.map_or(0, |c| c.next_offset));
         tail.set_start_offset(checkpoints.first().map_or(0, |c| c.next_offset));
+        tail.set_local_start(tail.start_offset());
         Self {
             group,
             store,
@@ -244,6 +245,7 @@ impl GroupLog {
         self.tail.reset(checkpoint.index + 1, checkpoint.next_offset);
         self.tail.set_high_watermark(checkpoint.next_offset);
         self.tail.set_start_offset(checkpoint.next_offset);
+        self.tail.set_local_start(checkpoint.next_offset);
         self.last_index = checkpoint.index;
         self.conf = checkpoint.conf_state();
         self.checkpoints = VecDeque::from([CheckpointInfo::from(&checkpoint)]);
@@ -305,9 +307,18 @@ impl GroupLog {
 
         self.checkpoints.retain(|c| c.index >= index);
         self.oldest = Some(checkpoint);
+        self.tail.set_local_start(info.next_offset);
         self.tail.evict(index, 0);
-        self.tail.raise_start_offset(info.next_offset);
         Ok(Some(info))
+    }
+
+    /// The newest checkpoint whose earlier records are left to the archive, if it can be read.
+    fn covered_checkpoint(&self) -> Option<Checkpoint> {
+        let cold_offset = self.tail.segments()?.cold_offset();
+        let later = self.checkpoints.iter().skip(1).rev();
+        let mut covered =
+            later.filter(|c| (self.tail.start_offset() + 1..=cold_offset).contains(&c.next_offset));
+        covered.find_map(|c| self.store.checkpoint(self.group, c.index).ok()?)
     }
 
     fn first(&self) -> u64 {
@@ -392,8 +403,8 @@ impl Storage for GroupLog {
         let Some(oldest) = &self.oldest else {
             return Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         };
-        let mut checkpoint = oldest.clone();
-        let conf = [&oldest.voters, &oldest.voters_outgoing, &oldest.learners];
+        let mut checkpoint = self.covered_checkpoint().unwrap_or_else(|| oldest.clone());
+        let conf = [&checkpoint.voters, &checkpoint.voters_outgoing, &checkpoint.learners];
         if !conf.iter().any(|ids| ids.contains(&to)) {
             // Raft accepts a snapshot only on a member of its configuration. A replica that was
             // added later becomes a learner with the entries that follow.

@@ -14,6 +14,7 @@
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
 //! | `retention.rs`, `compaction.rs` | removal of old entries, and of superseded records |
 //! | `archive.rs` | the segments that are due, and the pieces of journals |
+//! | `tiering.rs` | records that are only in the archive |
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
 //! | `succession.rs` | when a replica may be deleted for a new one on its broker |
 //! | `follower_reads.rs`, `read_gate.rs` | when a follower may be read |
@@ -46,6 +47,7 @@ pub mod restore;
 pub mod retention;
 pub(crate) mod succession;
 pub mod tail;
+mod tiering;
 pub(crate) mod timers;
 mod transfer;
 
@@ -65,6 +67,7 @@ use crate::replica::follower_reads::FollowerReads;
 use crate::replica::hand_back::HandBacks;
 use crate::replica::leader_state::{LeaderState, Waiters};
 use crate::replica::log::GroupLog;
+use crate::replica::tiering::Tiering;
 use crate::replica::timers::{AgeMarks, Election, LeaderHistory, Sleep, UnansweredCheckpoints};
 use crate::storage::{HardState, Store, StoreError, StoredGroup, WriteOp};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
@@ -145,8 +148,8 @@ pub struct Replica {
     history: LeaderHistory,
     reads: FollowerReads,
 
-    /// Index of the newest cut that was carried out.
-    cut_seen: u64,
+    /// Index of the newest cut, and offset of the newest local cut, that were carried out.
+    cut_seen: (u64, u64),
     /// Bytes of log that cuts have removed since the node last reported them.
     pub(crate) deleted_bytes: u64,
     /// Size limit of the topic's retention; 0 for no limit.
@@ -155,6 +158,7 @@ pub struct Replica {
     pub(crate) sets_append_time: bool,
     age_marks: AgeMarks,
     pub(crate) archive: ArchiveProgress,
+    pub(crate) tiering: Tiering,
     pub(crate) sleep: Sleep,
 }
 
@@ -200,7 +204,6 @@ impl Replica {
         let log = GroupLog::new(stored.group, store, hard, &stored.checkpoints, stored.last_index);
         log.load_tail()?;
         let applied = AppliedState::restore(stored.group, newest, limits.feature_level_max)?;
-        log.tail().raise_start_offset(applied.machine.start_offset());
         let reads = FollowerReads::new(log.tail().clone());
         let config = raft_config(stored, limits, &applied);
         let raft = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()))
@@ -230,15 +233,17 @@ impl Replica {
             election: Election::default(),
             history: LeaderHistory::default(),
             reads,
-            cut_seen: 0,
+            cut_seen: (0, 0),
             deleted_bytes: 0,
             retention_bytes: 0,
             sets_append_time: false,
             age_marks: Default::default(),
             archive: ArchiveProgress::default(),
+            tiering: Tiering::default(),
             sleep: Sleep::default(),
         };
         replica.publish_transactions();
+        replica.publish_start();
         Ok(replica)
     }
 
@@ -585,7 +590,7 @@ impl Replica {
         let next = self.machine().next_offset();
         self.publish_transactions();
         self.log().tail().set_high_watermark(next);
-        self.log().tail().raise_start_offset(self.machine().start_offset());
+        self.publish_start();
         self.reads.applied(last);
         if self.progress() != before {
             out.advanced.push((self.id, next));

@@ -207,14 +207,20 @@ impl Replica {
 
     /// Proposes to cut the log, unless a cut at that place or a later one was already proposed.
     pub(crate) fn propose_cut(&mut self, cut: Cut, now_ms: u64) {
-        if self.partition_lead().is_none_or(|l| l.cut >= cut.index) {
+        if self
+            .partition_lead()
+            .is_none_or(|l| l.cut.index >= cut.index && l.cut.offset >= cut.offset)
+        {
             return;
         }
         let control = Control { cut: Some(cut), ..Default::default() };
         if self.control(Ticket::NO_REPLY, &control, now_ms).is_ok()
             && let Some(lead) = self.partition_lead_mut()
         {
-            lead.cut = cut.index;
+            lead.cut = Cut {
+                index: lead.cut.index.max(cut.index),
+                offset: lead.cut.offset.max(cut.offset),
+            };
         }
     }
 
@@ -281,7 +287,7 @@ impl Replica {
         Ok(Some(PartitionLeader {
             next_offset: self.log().tail().end_offset(),
             producers: end.producers,
-            cut: 0,
+            cut: Cut::default(),
             sealed_by: end.sealed_by,
             cursors_from: self.last_index(),
             in_flight,

@@ -42,7 +42,7 @@ impl Replica {
     /// Removes entries after a new cut was applied.
     pub(super) fn follow_cut(&mut self, ops: &mut Vec<WriteOp>) {
         let Some(state) = self.machine().partition() else { return };
-        let cut = state.cut.index;
+        let cut = (state.cut.index, state.segments.local_cut().removed_offset);
         if cut > self.cut_seen {
             self.cut_seen = cut;
             // If a read fails, the next periodic check of retention repeats the removal.
@@ -70,12 +70,13 @@ impl Replica {
         Ok(())
     }
 
-    /// Index of the newest checkpoint to which the start of the log may move.
+    /// Index of the newest checkpoint before which entries may be removed.
     fn cut_point(&self) -> Option<u64> {
         let mut points = self.log().checkpoints().iter().skip(1).rev();
         let point = if self.profile().has_readers {
-            let cut = self.machine().partition()?.cut;
-            points.find(|c| c.index <= cut.index)
+            let state = self.machine().partition()?;
+            let local = state.cut.offset + 1..=state.segments.local_cut().removed_offset;
+            points.find(|c| c.index <= state.cut.index || local.contains(&c.next_offset))
         } else if self.machine().level() >= LEVEL_ASSIGNMENTS {
             // Not the newest: a follower that lacks a few entries should not need the whole state.
             points.skip(1).find(|c| c.state_bytes <= self.limits.truncation_state_bytes_max)

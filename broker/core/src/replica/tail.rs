@@ -1,6 +1,7 @@
 //! The recent entries of one Raft group in memory. The core appends to them while other threads
 //! read them for consumers, but only up to the high watermark. Payloads are shared `Bytes`.
 
+use crate::archive::segments::SegmentList;
 use crate::batch::{emptied, is_transactional};
 use crate::entry::{EntryContext, EntryKind, entry_bytes};
 use crate::ids::RaftGroupId;
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use raft::eraftpb::Entry;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 /// Terms that are remembered of evicted entries. A follower that returns is rarely further behind.
 const EVICTED_TERMS_MAX: usize = 8;
@@ -106,6 +107,9 @@ pub struct Tail {
     aborted: RwLock<AbortedRanges>,
     visible_times: RwLock<VisibleTimes>,
     start_offset: AtomicU64,
+    local_start: AtomicU64,
+    /// `None` until records are cold.
+    segments: RwLock<Option<Arc<SegmentList>>>,
     /// Index of the first damaged entry whose repair has failed; 0 if there is none.
     first_unrepaired: AtomicU64,
     deliveries: Mutex<QueueDeliveries>,
@@ -222,6 +226,38 @@ impl Tail {
     /// Sets the start of the log.
     pub fn set_start_offset(&self, offset: u64) {
         self.start_offset.store(offset, Ordering::Release);
+    }
+
+    /// Offset of the first record after the oldest checkpoint. Kept records before it are cold.
+    pub fn local_start(&self) -> u64 {
+        self.local_start.load(Ordering::Acquire)
+    }
+
+    /// Must precede the removal of entries, and follow what accounts for their records.
+    pub(crate) fn set_local_start(&self, offset: u64) {
+        self.local_start.store(offset, Ordering::Release);
+    }
+
+    pub(crate) fn set_segments(&self, segments: &Arc<SegmentList>) {
+        *self.segments.write().unwrap_or_else(PoisonError::into_inner) = Some(segments.clone());
+    }
+
+    /// The segments, once records have been left to them.
+    pub fn segments(&self) -> Option<Arc<SegmentList>> {
+        self.segments.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// If the first kept record from `offset` on is cold, returns its offset and the segments. A
+    /// read of the store that fails must ask again, because a local cut may have overtaken it.
+    pub fn cold_at(&self, offset: u64) -> Option<(u64, Arc<SegmentList>)> {
+        // in the reverse order of their writes
+        let local_start = self.local_start();
+        if offset >= local_start {
+            return None;
+        }
+        let segments = self.segments()?;
+        let from = offset.max(self.start_offset());
+        (from < local_start).then_some((from, segments))
     }
 
     /// One past the last record in the log, committed or not.

@@ -29,7 +29,7 @@ pub struct End {
     pub index: u64,
     /// Start of a partition's log.
     #[prost(uint64, tag = "4")]
-    pub(crate) start_offset: u64,
+    pub start_offset: u64,
     /// Id of the archive that has its segments.
     #[prost(fixed64, tag = "5")]
     pub(crate) archive: u64,

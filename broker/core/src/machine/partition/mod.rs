@@ -10,7 +10,7 @@ pub mod producer;
 pub mod transactions;
 pub mod visibility;
 
-use crate::archive::segments::{Archived, SegmentList};
+use crate::archive::segments::{Archived, LocalCut, SegmentList};
 use crate::batch::{BatchHeader, ProducerStamp};
 use crate::entry::{CompactionLimits, Control, Cut, EntryContext, EntryKind, entry_bytes};
 use crate::features::{FeatureLevel, LEVEL_REACH, LEVEL_TRANSACTIONS, UnknownRecord};
@@ -136,7 +136,7 @@ impl StateMachine for PartitionState {
                 self.emptied_offset = self.emptied_offset.max(control.forget_aborted_before);
                 let cleaned = self.compaction.tombstones.offset.max(control.forget_aborted_before);
                 self.transactions.forget_aborted(self.cut.offset, cleaned);
-                self.update_segments(&control.archived);
+                self.update_segments(control.archived.as_deref(), control.local_cut);
             }
             EntryKind::Metadata | EntryKind::Coordinator => return Err(UnknownRecord::Kind),
         }
@@ -200,6 +200,16 @@ impl PartitionState {
         listed.map_or(0, |last| last.extent.end).max(self.cut.offset)
     }
 
+    /// Returns true if kept records may be only in the archive.
+    pub fn has_cold_records(&self) -> bool {
+        self.segments.cold_offset() > self.cut.offset
+    }
+
+    /// Returns false if the log may lack tombstones whose keys the segments have.
+    pub(crate) fn may_have_cold_records(&self) -> bool {
+        self.compaction.tombstones.next_offset <= self.cut.offset
+    }
+
     /// Returns false if it has never taken part in a transaction.
     pub(crate) fn has_transactions(&self) -> bool {
         self.level() >= LEVEL_TRANSACTIONS
@@ -240,10 +250,16 @@ impl PartitionState {
     }
 
     /// A leader without the archive may remove tombstones that no segment has. The segments would
-    /// bring the deleted keys back, so they are forgotten.
+    /// bring the deleted keys back, so they are forgotten. Cold records would do the same, and
+    /// cannot be forgotten, so all tombstones after them stay.
     fn advance_compaction(&mut self, limits: &CompactionLimits) {
         let before = self.compaction.tombstones.next_offset;
-        self.compaction.advance(limits, self.next_offset);
+        let mut limits = *limits;
+        if self.has_cold_records() {
+            limits.tombstones.offset = limits.tombstones.offset.min(before);
+            limits.tombstones.next_offset = before;
+        }
+        self.compaction.advance(&limits, self.next_offset);
 
         let end = self.segments.end();
         if end > 0 && self.compaction.tombstones.next_offset > before.max(end) {
@@ -251,13 +267,16 @@ impl PartitionState {
         }
     }
 
-    fn update_segments(&mut self, archived: &Option<Box<Archived>>) {
+    fn update_segments(&mut self, archived: Option<&Archived>, local_cut: Option<LocalCut>) {
         let log = self.cut.offset..self.stable_offset();
         if self.segments.has_before(log.start) {
             Arc::make_mut(&mut self.segments).forget_before(log.start);
         }
         if let Some(record) = archived {
             Arc::make_mut(&mut self.segments).apply(record, log);
+        }
+        if let Some(cut) = local_cut.filter(|_| self.may_have_cold_records()) {
+            Arc::make_mut(&mut self.segments).cut_locally(cut);
         }
     }
 

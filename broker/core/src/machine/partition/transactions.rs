@@ -15,7 +15,7 @@ const RANGES_MAX: usize = 1_000_000;
 
 /// Returns true if an entry must be synced whatever the topic asks for. The other participants of
 /// its transaction keep their parts, and a coordinator does not repeat a step that is confirmed.
-/// The record of a segment is synced, too, because the sweep relies on it.
+/// The records of the archive are synced, too, because deletions rely on them.
 pub(crate) fn needs_sync(entry: &Entry) -> bool {
     match EntryContext::of(entry).map(|context| context.kind) {
         Some(EntryKind::Batch) => {
@@ -24,7 +24,10 @@ pub(crate) fn needs_sync(entry: &Entry) -> bool {
             is_transactional(&entry.data) || stamp.is_some_and(|stamp| stamp.step().is_some())
         }
         Some(EntryKind::Control) => Control::decode(&entry.data[..]).is_ok_and(|control| {
-            control.step.is_some() || control.reserve.is_some() || control.archived.is_some()
+            control.step.is_some()
+                || control.reserve.is_some()
+                || control.archived.is_some()
+                || control.local_cut.is_some()
         }),
         _ => false,
     }

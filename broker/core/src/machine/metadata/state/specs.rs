@@ -68,6 +68,12 @@ impl TopicSpec {
         self.cleanup.filter(|cleanup| cleanup.policy() != CleanupPolicy::Delete)
     }
 
+    /// Returns true if the topic's records may be only in the archive. Compaction needs them on the
+    /// disks, and scheduled messages must not wait for a bucket.
+    pub fn may_leave_disks(&self) -> bool {
+        self.compaction().is_none() && self.schedule_for.is_empty() && !self.memory
+    }
+
     /// Returns true if the start of the topic's logs may move, by retention or on request.
     pub fn has_retention(&self) -> bool {
         self.cleanup.is_none_or(|cleanup| cleanup.policy() != CleanupPolicy::Compact)

@@ -1,0 +1,131 @@
+//! The archiver's part in tiering: it relieves a disk that fills up, and reads indexes for retention.
+
+use super::messages::{GroupOffsets, QuestionKind, ReplyKind};
+use super::pause::running_brokers;
+use super::{Archiver, Event};
+use crate::ArchiveError;
+use futures::future::join_all;
+use std::collections::BTreeMap;
+use weir_core::archive::eviction::Evictor;
+use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::node::Node;
+use weir_core::shards::FIRST_SHARD;
+
+/// Time between two rounds of either task, and for an answer in one.
+const ROUND_MS: u64 = 2_000;
+
+impl Archiver {
+    pub(super) async fn relieve_disk(&self) {
+        let mut evictor = Evictor::default();
+        loop {
+            self.host.sleep(ROUND_MS).await;
+            // The next round repeats what a failure leaves.
+            let _ = self.evict_oldest(&mut evictor).await;
+        }
+    }
+
+    /// Asks the leaders, because they decide for all replicas.
+    async fn evict_oldest(&self, evictor: &mut Evictor) -> Result<(), ArchiveError> {
+        let (capacity, used) = self.host.in_shard(FIRST_SHARD, |node| node.disk_use()).await?;
+        let excess = evictor.excess(capacity, used);
+        if excess == 0 {
+            return Ok(());
+        }
+
+        let mut stretches = Vec::new();
+        for shard in 0..self.host.shards().count() {
+            stretches.extend(self.host.in_shard(shard, |node| node.archived_stretches()).await?);
+        }
+
+        let mut by_leader = BTreeMap::<BrokerId, GroupOffsets>::new();
+        for (shard, chosen) in self.by_shard(evictor.choose(stretches, excess)) {
+            let with_leaders = move |node: &mut Node| {
+                Vec::from_iter(chosen.iter().filter_map(|at| Some((node.leader_of(at.0)?.1, *at))))
+            };
+            for (leader, (group, offset)) in self.host.in_shard(shard, with_leaders).await? {
+                by_leader.entry(leader).or_default().offsets.insert(group.0, offset);
+            }
+        }
+
+        let requests =
+            by_leader.into_iter().map(|(at, offsets)| self.ask(at, QuestionKind::Evict(offsets)));
+        self.host.within(ROUND_MS, join_all(requests)).await;
+        Ok(())
+    }
+
+    pub(super) fn evict(&self, wanted: GroupOffsets) {
+        for (shard, offsets) in self.by_shard(wanted.into_pairs()) {
+            let evict = move |node: &mut Node| {
+                offsets.into_iter().for_each(|(id, end)| node.evict(id, end))
+            };
+            self.host.call_shard(shard, Box::new(evict));
+        }
+    }
+
+    pub(super) fn set_recorded(&self, archive: u64, recorded: GroupOffsets) {
+        for (shard, offsets) in self.by_shard(recorded.into_pairs()) {
+            self.host.call_shard(shard, Box::new(move |node| node.set_recorded(archive, &offsets)));
+        }
+    }
+
+    fn by_shard(
+        &self,
+        offsets: impl IntoIterator<Item = (RaftGroupId, u64)>,
+    ) -> Vec<(usize, Vec<(RaftGroupId, u64)>)> {
+        self.host.shards().split(offsets, |(group, _)| *group).collect()
+    }
+
+    pub(super) async fn refine_indexes(&self) {
+        loop {
+            self.host.sleep(ROUND_MS).await;
+            for shard in 0..self.host.shards().count() {
+                if let Err(error) = self.refine_indexes_of(shard).await {
+                    self.host.report(Event::Failed("read an index for retention", error));
+                }
+            }
+        }
+    }
+
+    /// A damaged index does not keep the others from being read.
+    async fn refine_indexes_of(&self, shard: usize) -> Result<(), ArchiveError> {
+        let archive = self.shared.lock().seen_archive;
+        let mut outcome = Ok(());
+        for (group, index) in
+            self.host.in_shard(shard, move |node| node.coarse_segments(archive)).await?
+        {
+            match self.archive.footer(group, &index).await {
+                Ok(footer) => {
+                    self.host
+                        .in_shard(shard, move |node| node.refine(group, &index, footer.segments))
+                        .await?;
+                }
+                Err(error) if error.is_damage() => outcome = Err(error),
+                Err(error) => return Err(error),
+            }
+        }
+        outcome
+    }
+
+    pub(super) async fn count_cold(&self) -> Option<u64> {
+        let mut count = 0;
+        for shard in 0..self.host.shards().count() {
+            count += self.host.in_shard(shard, |node| node.cold_replicas()).await.ok()? as u64;
+        }
+        Some(count)
+    }
+
+    /// Returns true if a running broker has records that may be only in an archive.
+    pub(super) async fn has_cold_records(&self) -> Result<bool, ArchiveError> {
+        let brokers = self.host.in_shard(FIRST_SHARD, |node| running_brokers(node)).await?;
+        let questions = brokers.into_iter().map(|at| self.ask(at, QuestionKind::CountCold(true)));
+        let silent =
+            || ArchiveError::Interrupted("a broker does not have this archive yet".to_owned());
+
+        let mut has_cold = false;
+        for reply in self.host.within(ROUND_MS, join_all(questions)).await.ok_or_else(silent)? {
+            let Ok(ReplyKind::Cold(count)) = reply else { return Err(silent()) };
+            has_cold |= count > 0;
+        }
+        Ok(has_cold)
+    }
+}

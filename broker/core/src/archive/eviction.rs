@@ -1,0 +1,77 @@
+//! Which archived records leave a disk that fills up: the oldest ones of all partitions.
+
+use crate::ids::RaftGroupId;
+use std::collections::BTreeMap;
+
+/// Share of a disk from which archived records leave it, percent.
+const USED_PERCENT_MAX: u64 = 70;
+
+/// The archived records of a replica between two checkpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stretch {
+    /// Append time of the last one.
+    pub time_ms: u64,
+    /// The group.
+    pub group: RaftGroupId,
+    /// One past the last offset.
+    pub end: u64,
+    /// Their size.
+    pub bytes: u64,
+}
+
+/// Decides in rounds of a few seconds.
+#[derive(Default)]
+pub struct Evictor {
+    /// Bytes that have left lately. The store frees their space with a delay.
+    recent_bytes: u64,
+}
+
+impl Evictor {
+    /// Begins a round, and returns the bytes that should leave.
+    pub fn excess(&mut self, capacity_bytes: u64, used_bytes: u64) -> u64 {
+        self.recent_bytes -= self.recent_bytes.div_ceil(8);
+        used_bytes.saturating_sub(capacity_bytes / 100 * USED_PERCENT_MAX + self.recent_bytes)
+    }
+
+    /// Returns the offset before which the records of each chosen group should leave.
+    pub fn choose(
+        &mut self,
+        mut stretches: Vec<Stretch>,
+        excess: u64,
+    ) -> BTreeMap<RaftGroupId, u64> {
+        stretches.sort_unstable();
+
+        let mut chosen = BTreeMap::new();
+        let mut bytes = 0;
+        for stretch in stretches {
+            if bytes >= excess {
+                break;
+            }
+            chosen.insert(stretch.group, stretch.end);
+            bytes += stretch.bytes;
+        }
+        self.recent_bytes += bytes;
+        chosen
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_records_leave_and_their_space_is_awaited() {
+        let stretch =
+            |time_ms, group, end| Stretch { time_ms, group: RaftGroupId(group), end, bytes: 40 };
+        let all = vec![stretch(5, 1, 20), stretch(1, 1, 10), stretch(2, 2, 7), stretch(3, 2, 9)];
+        let mut evictor = Evictor::default();
+        assert_eq!(evictor.excess(1_000, 700), 0);
+
+        let excess = evictor.excess(1_000, 800);
+        assert_eq!(evictor.choose(all, excess), [(RaftGroupId(1), 10), (RaftGroupId(2), 9)].into());
+        assert_eq!(evictor.excess(1_000, 800), 0);
+
+        let later = (0..40).map(|_| evictor.excess(1_000, 800)).max();
+        assert_eq!(later, Some(100), "the space has not come");
+    }
+}

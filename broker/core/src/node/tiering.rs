@@ -1,0 +1,142 @@
+//! When records leave the disks for the archive, and what the core needs to know about cold ones.
+
+use crate::archive::eviction::Stretch;
+use crate::archive::segments::{LocalCut, Segment};
+use crate::ids::{RaftGroupId, SubscriptionId};
+use crate::machine::metadata::state::{Assignment, TopicSpec};
+use crate::node::Node;
+use crate::replica::Replica;
+
+/// A subscription that begins at a time whose records may be cold. It gets its position in a
+/// partition only after [`Node::set_cold_start`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ColdStart {
+    /// The partition.
+    pub group: RaftGroupId,
+    /// The subscription.
+    pub subscription: SubscriptionId,
+    /// The time, ms since the epoch.
+    pub time_ms: u64,
+}
+
+/// Local cuts.
+impl Node {
+    /// Takes the offsets before which a point of `archive` has all segments of these groups.
+    pub fn set_recorded(&mut self, archive: u64, offsets: &[(RaftGroupId, u64)]) {
+        for (id, offset) in offsets {
+            if let Some(group) = self.groups.get_mut(id) {
+                group.tiering.recorded = (archive, *offset);
+            }
+        }
+    }
+
+    /// Lets the records of a partition that is led here leave all disks, up to `offset` or as far
+    /// as a point has them.
+    pub fn evict(&mut self, id: RaftGroupId, offset: u64) {
+        let Some((group, spec)) = self.tiered(id) else { return };
+        let offset = offset.min(group.recorded_offset(spec));
+        self.propose_local_cut(id, LocalCut { removed_offset: offset, cold_offset: offset });
+    }
+
+    /// Applies the local limits of a topic.
+    pub(super) fn enforce_local_retention(&mut self, id: RaftGroupId) {
+        let now_ms = self.confirmed_ms();
+        if let Some(offset) = self.tiered(id).map(|(group, spec)| group.due_offset(spec, now_ms)) {
+            self.evict(id, offset);
+        }
+    }
+
+    /// Lets a replica that is about to join begin with the newest checkpoint that a point covers.
+    pub(super) fn shorten_copy(&mut self, id: RaftGroupId, assignment: &Assignment) {
+        let Some((group, spec)) = self.tiered(id) else { return };
+        let members = group.raft.raft.prs();
+        if assignment.replicas.iter().all(|replica| members.get(replica.id).is_some()) {
+            return;
+        }
+
+        let recorded = group.recorded_offset(spec);
+        let covered = group.log().checkpoints().iter().rfind(|c| c.next_offset <= recorded);
+        let cold_offset = covered.map_or(0, |c| c.next_offset);
+        self.propose_local_cut(id, LocalCut { removed_offset: 0, cold_offset });
+    }
+
+    /// Returns a leader whose records may leave for the archive that the cluster owns.
+    fn tiered(&self, id: RaftGroupId) -> Option<(&Replica, &TopicSpec)> {
+        let claim = self.meta.archive().filter(|claim| !claim.is_fenced && !self.is_outdated)?;
+        let is_current =
+            |group: &&Replica| group.serves() && group.tiering.recorded.0 == claim.archive;
+        let group = self.groups.get(&id).filter(is_current).filter(|_| self.is_archiving())?;
+        Some((group, &self.meta.topic_of(id)?.spec))
+    }
+
+    fn propose_local_cut(&mut self, id: RaftGroupId, cut: LocalCut) {
+        let now_ms = self.clocks.stamp_ms(self.now.log_ms);
+        if self.groups.get_mut(&id).is_some_and(|group| group.propose_local_cut(cut, now_ms)) {
+            self.dirty.insert(id);
+        }
+    }
+
+    /// Lists the archived records that the replicas here still keep.
+    pub fn archived_stretches(&self) -> Vec<Stretch> {
+        let mut stretches = Vec::new();
+        for (&group, replica) in &self.groups {
+            let Some(topic) = self.meta.topic_of(group) else { continue };
+            let archived = replica.archived_offset(&topic.spec);
+            let points = replica.sized_checkpoints().take_while(|c| c.next_offset <= archived);
+
+            let points = Vec::from_iter(points);
+            stretches.extend(points.windows(2).filter(|_| archived > 0).map(|pair| Stretch {
+                time_ms: pair[1].append_time_ms,
+                group,
+                end: pair[1].next_offset,
+                bytes: pair[1].log_bytes.saturating_sub(pair[0].log_bytes),
+            }));
+        }
+        stretches
+    }
+}
+
+/// Cold records.
+impl Node {
+    /// Number of the replicas here whose records may be only in an archive.
+    pub fn cold_replicas(&self) -> usize {
+        self.groups.values().filter(|group| group.has_cold_records()).count()
+    }
+
+    /// Lists the indexes of `archive` at which logs start that are led here.
+    pub fn coarse_segments(&self, archive: u64) -> Vec<(RaftGroupId, Segment)> {
+        let is_in_archive = |group: &&Replica| {
+            group.machine().partition().is_some_and(|state| state.segments.archive() == archive)
+        };
+        let led = self.groups.values().filter(|group| group.serves()).filter(is_in_archive);
+        led.filter_map(|group| Some((group.id(), group.coarse_segment()?))).collect()
+    }
+
+    /// Takes the segments of such an index, at which retention can then cut.
+    pub fn refine(&mut self, id: RaftGroupId, index: &Segment, segments: Vec<Segment>) {
+        if let Some(group) = self.groups.get_mut(&id) {
+            group.refine(index, segments);
+        }
+    }
+
+    /// Lists the starts that the caller should find, because the core reads no bucket.
+    pub fn cold_starts(&mut self) -> Vec<ColdStart> {
+        self.cold_starts.retain(|start, _| {
+            let leader = self.groups.get(&start.group).filter(|group| group.is_leader());
+            let state = leader.and_then(|group| group.machine().partition());
+            state.is_some_and(|state| state.cursors.get(start.subscription.0).is_none())
+                && self.meta.subscription_by_id(start.subscription).is_some()
+        });
+
+        let unknown = self.cold_starts.iter().filter(|(_, offset)| offset.is_none());
+        unknown.map(|(start, _)| *start).collect()
+    }
+
+    /// Takes the offset of the first record that was appended at or after the time of a start.
+    pub fn set_cold_start(&mut self, start: ColdStart, offset: u64) {
+        if let Some(found) = self.cold_starts.get_mut(&start) {
+            *found = Some(offset);
+            self.rechecks.insert(start.group);
+        }
+    }
+}

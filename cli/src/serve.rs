@@ -70,6 +70,12 @@ fn check(serve: &Serve) -> anyhow::Result<()> {
             serve.brokers
         )));
     }
+    if let Some(Err(why)) = settings::archive(serve).map(|archive| archive.check()) {
+        return Err(usage(match why.strip_prefix("url") {
+            Some(rest) => format!("--archive{rest}"),
+            None => format!("--archive-{why}"),
+        }));
+    }
     if !serve.secure && args::token_lifetime(TOKEN_LIFETIME) != Ok(serve.token_lifetime) {
         warning("weir: --token-lifetime has no effect without --secure");
     }

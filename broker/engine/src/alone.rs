@@ -127,6 +127,10 @@ impl<F: Fn(Forwarded) -> Result<u64, Error> + Send + Sync + 'static> Remote for 
         Box::pin(future::ready(unreachable()))
     }
 
+    fn archive(&self, _: &Broker, _: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
+        Box::pin(future::ready(unreachable()))
+    }
+
     fn survey(&self, _: &Broker, _: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
         Box::pin(future::ready(unreachable()))
     }

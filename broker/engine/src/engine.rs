@@ -9,6 +9,7 @@ use crate::metrics::Metrics;
 use crate::quota::Quotas;
 use crate::read::latest::KeyIndexes;
 use crate::retry::retry_until;
+use crate::runtime::archive::{ArchiveSlot, ArchiveStatus};
 use crate::runtime::driver::Driver;
 use crate::runtime::readiness::why_not_ready;
 use crate::runtime::remote::Remote;
@@ -80,6 +81,8 @@ pub struct Engine {
     pub remote: Arc<dyn Remote>,
     /// Settings in use, which change while the broker runs.
     pub settings: watch::Receiver<Arc<Settings>>,
+    /// The archiver, if the settings have an archive.
+    pub archive: Arc<ArchiveSlot>,
     /// Grants in force; `grants.rs` updates them.
     pub(crate) access: Arc<Access>,
     /// Consumers of the partitions led here.
@@ -283,6 +286,7 @@ impl Engine {
             remote,
             settings,
             access,
+            archive: Arc::default(),
             consumer_counts: Arc::default(),
             activities: Arc::default(),
             key_indexes: Arc::new(KeyIndexes::new(budget.indexed_keys.clone())),
@@ -293,6 +297,19 @@ impl Engine {
             unpacker: Unpacker::new(&budget),
             budget,
         }
+    }
+
+    /// Returns the status of the archive if this broker is the controller.
+    pub fn own_archive_status(&self) -> Option<ArchiveStatus> {
+        self.archive.own_status(self.view.stamp_ms())
+    }
+
+    /// Returns the controller's status without waiting for it; `None` without an archive.
+    pub(crate) fn archive_status(&self) -> Option<ArchiveStatus> {
+        let url = self.settings.borrow().archive.as_ref()?.url.clone();
+        let reported = || self.archive.reported_by(self.view.controller()?);
+        let known = self.own_archive_status().or_else(reported);
+        Some(known.unwrap_or(ArchiveStatus { url, ..Default::default() }))
     }
 
     /// Refuses what the session may not do. The error is the same for objects that do not exist.

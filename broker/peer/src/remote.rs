@@ -154,6 +154,11 @@ impl Remote for RemoteBrokers {
         call.map_ok(|response| response.answer).boxed()
     }
 
+    fn archive(&self, broker: &Broker, question: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
+        let call = call!(self, broker.archive(ArchiveRequest { question }));
+        call.map_ok(|response| response.answer).boxed()
+    }
+
     fn await_version(&self, at: &Broker, version: u64) -> BoxFuture<'_, Result<u64, Error>> {
         let call = call!(self, at.await_version(AwaitVersionRequest { version }));
         call.map_ok(|response| response.version).boxed()

@@ -425,6 +425,17 @@ impl Peer for PeerService {
         Ok(Response::new(v1::SurveyResponse { answer }))
     }
 
+    async fn archive(
+        &self,
+        request: Request<v1::ArchiveRequest>,
+    ) -> RpcResult<v1::ArchiveResponse> {
+        let caller = Caller::of(&request)?;
+        let v1::ArchiveRequest { hello, question } = request.into_inner();
+        let (context, _) = self.called_by(&caller, hello).await?;
+        let answer = context.archive.serve_peer(question).await.or_status()?;
+        Ok(Response::new(v1::ArchiveResponse { answer }))
+    }
+
     async fn pass_reply(
         &self,
         request: Request<v1::PassReplyRequest>,

@@ -195,6 +195,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     spawn_monitors(&config.data, &engine, &weak_store, reserve, can_replace);
     let keys = issuer_keys::keep_current(engine.clone(), api.clone(), config.key_fetch_interval);
     exit::spawn("the fetcher of keys", keys);
+    exit::spawn("the archiver", archive::supervise(engine.clone()));
     spawn_tasks(api, shares);
     let me = Broker { id: broker.0, ..me };
     exit::spawn("the address updater", keep_addresses(engine, me, ports.in_use.clone()));

@@ -69,6 +69,16 @@ pub(crate) struct Serve {
     /// again when it changes.
     #[arg(long, value_name = "FILE")]
     pub(super) settings: Option<PathBuf>,
+    /// Archive to which the brokers upload the cluster: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX,
+    /// az://CONTAINER/PREFIX or a folder. It replaces the section archive of --settings.
+    #[arg(long, value_name = "URL", value_parser = weir_broker::archive::bucket::url_of)]
+    pub(super) archive: Option<String>,
+    /// Time between two points of --archive, 1s to 1h. Default: 10s.
+    #[arg(long, value_name = "TIME", requires = "archive")]
+    pub(super) archive_interval: Option<String>,
+    /// Time for which the points of --archive remain, 10s to 365d. Default: 24h.
+    #[arg(long, value_name = "TIME", requires = "archive")]
+    pub(super) archive_history: Option<String>,
     /// Do not serve the console. It has a free port of loopback, and an administrator's rights.
     #[arg(long)]
     pub(super) no_console: bool,

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use serde_yaml_ng::Mapping;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use weir_security::settings::{DEFAULT_LISTENER, Listener, Mechanism, Settings, TlsMode};
+use weir_security::settings::{Archive, DEFAULT_LISTENER, Listener, Mechanism, Settings, TlsMode};
 use weir_security::{Action, Subject};
 use weir_stderr::output::warning;
 
@@ -17,9 +17,18 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the path of the file, or `None` if the brokers need no settings.
 pub(super) fn path(serve: &Serve) -> Option<PathBuf> {
-    let is_needed =
-        serve.secure || serve.insecure || serve.settings.is_some() || serve.listeners.are_set();
+    let has_sections = serve.settings.is_some() || serve.archive.is_some();
+    let is_needed = serve.secure || serve.insecure || has_sections || serve.listeners.are_set();
     is_needed.then(|| folder::of_security(serve).join("broker.yaml"))
+}
+
+/// Returns the section that `--archive` and its companions give.
+pub(super) fn archive(serve: &Serve) -> Option<Archive> {
+    Some(Archive {
+        url: serve.archive.clone()?,
+        interval: serve.archive_interval.clone(),
+        history: serve.archive_history.clone(),
+    })
 }
 
 fn defaults(serve: &Serve) -> Settings {
@@ -78,6 +87,7 @@ pub(super) fn write(serve: &Serve, list: &[Addresses]) -> anyhow::Result<()> {
         let named = || format!("--settings {}", file.display());
         settings = declared(file, settings).with_context(named)?;
     }
+    settings.archive = archive(serve).or(settings.archive);
     anyhow::ensure!(
         serve.brokers == 1 || settings.listeners.iter().all(|l| l.port.unwrap_or(0) == 0),
         "--settings: several brokers cannot share the port of a listener; use port: 0"

@@ -8,6 +8,7 @@ use crate::metrics::status::{Backlog, FilterStatus, PartitionStatus};
 use crate::model::{
     self, Assignment, BrokerId, CursorStatus, GroupStatus, RaftGroupId, Subscription, Topic,
 };
+use crate::runtime::archive::ArchiveStatus;
 use crate::subscribe::filter::Filters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{self, Unbounded};
@@ -59,11 +60,15 @@ impl Broker {
     pub async fn render_metrics(&self, session: &Session) -> Result<String, Error> {
         self.engine.authorize(session, Action::Read, Resource::Metrics)?;
         let status = self.engine.measure().await;
+        let archive = self.engine.own_archive_status();
         let Engine { metrics, view, .. } = self.engine.clone();
         // with thousands of topics, it would keep a worker from its connections for too long
         let turn = metrics.rendering.clone().lock_owned().await;
         let render = move || {
             let _turn = turn;
+            if let Some(archive) = &archive {
+                metrics.archive.set_ages(archive, view.stamp_ms(), view.now().mono_ms);
+            }
             metrics.render(&status, view.now().mono_ms, &|| view.metadata())
         };
         crate::runtime::blocking::run_blocking(render).await.map_err(|_| Error::stopping())
@@ -192,6 +197,11 @@ impl ClusterView<'_> {
     /// Returns true if the session may see where a subscription pushes. The URL may hold a secret.
     pub fn shows_endpoint(&self, of: &Subscription) -> bool {
         self.engine.access.shows(self.session, Action::Manage, Resource::Subscription(&of.name))
+    }
+
+    /// Returns the status of the archive, if there is one and the session is an administrator's.
+    pub fn archive(&self) -> Option<ArchiveStatus> {
+        if self.visible.is_some() || self.is_hidden { None } else { self.engine.archive_status() }
     }
 
     /// Returns true if the session may see the addresses of the admin ports and peer ports.

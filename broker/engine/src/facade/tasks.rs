@@ -15,6 +15,7 @@ pub fn tasks(broker: &Broker) -> Vec<(&'static str, BoxFuture<'static, ()>)> {
         ("the limits of subscriptions", broker.subscriptions.clone().supervise().boxed()),
         ("the supervisor of queues", broker.queues.clone().supervise().boxed()),
         ("the rates of queues", broker.survey.clone().sample().boxed()),
+        ("the status of the archive", broker.survey.clone().follow_archive().boxed()),
         ("compaction", engine().compact_topics().boxed()),
         ("the adoption of groups", engine().follow_adopted_groups().boxed()),
         ("the settings of groups", engine().follow_group_settings().boxed()),

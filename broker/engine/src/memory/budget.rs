@@ -108,7 +108,7 @@ pools! {
     /// Requests at the admin port, so that clients cannot keep the operator from revoking them.
     admin_calls: 6, 12, Calls;
     /// Clients' requests that another broker forwards. Its own clients may wait for this broker.
-    forwarded_requests: 20, 96, Streams;
+    forwarded_requests: 16, 96, Streams;
     /// Calls of other brokers.
     peer_calls: 8, 32, Calls;
     /// Messages of Raft, which must wait neither for clients nor for the calls that they commit.
@@ -125,11 +125,11 @@ pools! {
     /// Large commands of consumers, such as settlements with very many ranges.
     commands: 6, 32, InOrder;
     /// Decompressed records in the checks of published batches.
-    checked: 16, 64, InOrder;
+    checked: 12, 48, InOrder;
     /// Decoded records for subscriptions and readers.
-    decoded: 64, 192, InOrder;
+    decoded: 48, 144, InOrder;
     /// Batches for HTTP and RocketMQ readers that are fetched and not yet decoded.
-    undecoded: 12, 64, Shared("too many batches are queued for decoding; retry");
+    undecoded: 8, 48, Shared("too many batches are queued for decoding; retry");
     /// Messages in responses, until they are written, and batches that subscriptions read ahead.
     responses: 68, 128, Responses(RESPONSE_BYTES_MAX);
     /// Outcomes of publishes and settlements, until they are written.
@@ -146,9 +146,13 @@ pools! {
     /// Partitions in Kafka's fetch sessions; 600 bytes each. Further clients have no session.
     fetch_sessions: 4, 67, Shared("the broker has no memory for a fetch session"), 600;
     /// Leases that the broker renews for RocketMQ clients; 200 bytes each.
-    renewed_leases: 4, 50, Shared("push consumers hold too many messages; acknowledge some and retry"), 200;
+    renewed_leases: 4, 34, Shared("push consumers hold too many messages; acknowledge some and retry"), 200;
     /// Keys in the indexes of latest values; 30 bytes each. Further keys are searched in the log.
     indexed_keys: 4, 60, InOrder, 30;
+    /// Segments and journals on their way to the archive.
+    uploads: 20, 64, InOrder;
+    /// The cache of blocks that are read from the archive.
+    cold_reads: 8, 32, InOrder;
     /// Recent entries of all logs.
     tails: 16, 32, External;
     /// Records of memory topics and temporary queues.

@@ -1,5 +1,6 @@
 //! Prometheus metrics.
 
+mod archive;
 mod backlogs;
 mod balancing;
 mod compaction;
@@ -152,6 +153,8 @@ table! {
         pub zones: ZoneMetrics,
         /// Requests of clients.
         pub requests: requests::RequestMetrics,
+        /// The archive.
+        pub archive: archive::ArchiveMetrics,
         /// The store.
         pub store: store::StoreMetrics,
         pub(crate) deliveries: deliveries::DeliveryMetrics,
@@ -423,6 +426,7 @@ impl Metrics {
         self.series.keep(&keeps);
         let mut families = self.series.registry.gather();
         counters.apply(choice, &keeps, &mut families);
+        self.archive.hide_if_unused(&mut families);
         TextEncoder::new().encode_to_string(&families).unwrap_or_default()
     }
 }

@@ -6,7 +6,8 @@ use super::sampled::SampledGauge;
 use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc, MetricVec, MetricVecBuilder};
 use prometheus::{
-    Counter, CounterVec, GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+    Counter, CounterVec, Gauge, GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
+    Registry,
 };
 use std::collections::HashMap;
 use weir_core::machine::metadata::state::MetadataState;
@@ -119,7 +120,7 @@ macro_rules! register {
         })*
     };
 }
-register!(Counter, IntCounter, IntGauge; IntCounterVec, IntGaugeVec, CounterVec, GaugeVec);
+register!(Counter, Gauge, IntCounter, IntGauge; IntCounterVec, IntGaugeVec, CounterVec, GaugeVec);
 
 fn describe(name: &str, help: &str, labels: &[&str]) -> Desc {
     let labels = labels.iter().map(|label| (*label).to_owned()).collect();

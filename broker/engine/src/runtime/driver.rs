@@ -16,6 +16,7 @@ mod event_text;
 mod handle;
 mod inspect;
 mod mailbox;
+mod pause;
 mod replies;
 mod requests;
 mod threads;
@@ -37,6 +38,11 @@ mod tests {
     use crate::Engine;
     use crate::error::ErrorKind;
     use crate::testing;
+    use futures::FutureExt as _;
+    use futures::future::try_join_all;
+    use weir_core::archive::points::taker::Taker;
+    use weir_core::archive::points::verdict::Point;
+    use weir_core::archive::points::{CallId, PointLimits, Request};
     use weir_core::batch::BatchHeader;
     use weir_core::entry::Control;
     use weir_core::ids::RaftGroupId;
@@ -104,13 +110,102 @@ mod tests {
         is_busy.await.unwrap();
 
         groups.retain(|group| driver.shards().of(*group) != 2);
-        futures::future::try_join_all(append(&engine, &groups)).await.unwrap();
+        try_join_all(append(&engine, &groups)).await.unwrap();
 
         let mut stopped = driver.stop();
         assert!(driver.inspect(|_| ()).await.is_err());
         assert!(stopped.try_recv().is_err());
         drop(resume);
         stopped.await.unwrap();
+    }
+
+    /// Starts an engine whose gate does not expire during a test.
+    async fn start_patient(shards: usize) -> (Engine, Vec<RaftGroupId>) {
+        let engine = testing::start_sharded(shards).await;
+        let groups = engine.create_topic(8).await;
+        engine.driver.set_pause_ms(3_600_000);
+        (engine, groups)
+    }
+
+    /// Passes the requests of a controller's next phase to the gate. Its clock stands still.
+    async fn step(engine: &Engine, taker: &mut Taker) {
+        let broker = engine.view.broker;
+        assert!(taker.advance(0, || [broker].into()).is_none());
+        for (_, call, request) in taker.take_requests() {
+            let answer = engine.driver.ask_gate(broker, call, request).await;
+            taker.receive(broker, call, answer.unwrap());
+        }
+    }
+
+    async fn pause(engine: &Engine, seed: u64) -> Taker {
+        let mut taker = Taker::new(PointLimits { attempts_max: 1, ..Default::default() }, seed);
+        while !taker.has_paused() {
+            step(engine, &mut taker).await;
+        }
+        taker
+    }
+
+    async fn release(engine: &Engine, mut taker: Taker) -> Point {
+        step(engine, &mut taker).await;
+        taker.advance(0, Default::default).unwrap()
+    }
+
+    fn indexes(point: &Point, groups: &[RaftGroupId]) -> Vec<u64> {
+        groups.iter().map(|group| point.ends[group].index).collect()
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_append_behind_a_closed_gate_is_not_noted_and_commits_after_the_release() {
+        for shards in [1, 3] {
+            let (engine, groups) = start_patient(shards).await;
+            try_join_all(append(&engine, &groups)).await.unwrap();
+            let before = release(&engine, pause(&engine, 1).await).await;
+
+            let taker = pause(&engine, 2).await;
+            let mut held = append(&engine, &groups);
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            assert!(held.iter_mut().all(|outcome| outcome.now_or_never().is_none()));
+            let during = release(&engine, taker).await;
+            assert!(during.is_exact());
+            assert_eq!(indexes(&during, &groups), indexes(&before, &groups));
+
+            try_join_all(held).await.unwrap();
+            let after = release(&engine, pause(&engine, 3).await).await;
+            assert!(groups.iter().all(|group| after.ends[group].index > during.ends[group].index));
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_gate_without_a_release_expires_and_proves_nothing() {
+        let engine = testing::start_sharded(3).await;
+        let groups = engine.create_topic(8).await;
+        let taker = pause(&engine, 1).await;
+        try_join_all(append(&engine, &groups)).await.unwrap();
+        assert!(!release(&engine, taker).await.is_exact());
+
+        pause(&engine, 2).await;
+        engine.driver.stop().await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_shard_that_misses_the_end_of_a_pause_notes_the_next_one() {
+        let (engine, groups) = start_patient(3).await;
+        let first = pause(&engine, 1).await;
+        while engine.driver.mailbox(2).core.lock().unwrap().as_ref().unwrap().held_since.is_none() {
+            tokio::task::yield_now().await;
+        }
+
+        let second = {
+            let _asleep = engine.driver.mailbox(2).core.lock().unwrap();
+            let _ = release(&engine, first).now_or_never();
+            pause(&engine, 2).now_or_never().unwrap()
+        };
+        let held = append(&engine, &groups);
+        let late = engine.driver.ask_gate(engine.view.broker, CallId(0), Request::Release(None));
+        assert!(late.await.is_none(), "the release of another pause opens nothing");
+
+        assert!(release(&engine, second).await.is_exact());
+        try_join_all(held).await.unwrap();
     }
 
     #[tokio::test(flavor = "multi_thread")]

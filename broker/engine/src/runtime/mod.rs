@@ -1,5 +1,6 @@
 //! The threads, clocks and tasks that run the core, and the state that it publishes.
 
+pub mod archive;
 pub(crate) mod blocking;
 pub mod calls;
 pub mod catch_up;

@@ -95,6 +95,10 @@ pub trait Remote: Send + Sync {
     /// Passes an encoded question of a survey to a broker, and returns its answer.
     fn survey(&self, broker: &Broker, question: Bytes) -> BoxFuture<'_, Result<Bytes, Error>>;
 
+    /// Passes an encoded question to a broker's archiver, and returns its answer. That may take as
+    /// long as an upload.
+    fn archive(&self, broker: &Broker, question: Bytes) -> BoxFuture<'_, Result<Bytes, Error>>;
+
     /// Lets another broker wait briefly for a version of the metadata. Returns the one that it has.
     fn await_version(&self, at: &Broker, version: u64) -> BoxFuture<'_, Result<u64, Error>>;
 

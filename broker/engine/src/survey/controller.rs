@@ -1,13 +1,17 @@
-//! Questions to the controller, which alone has the brokers' reports of bytes and load.
+//! Questions to the controller, which alone has the brokers' reports of bytes and load, and the
+//! status of the archive.
 
 use super::{Answer, Question, Survey, unreadable};
 use crate::balancing::{Balance, CancelRequest, MoveRequest};
 use crate::error::{Error, ErrorKind};
+use crate::runtime::clock;
 use std::time::Duration;
-use weir_core::features::LEVEL_SAFEGUARDS;
+use weir_core::features::{LEVEL_ARCHIVE, LEVEL_SAFEGUARDS};
 
 /// Time for an answer, which may follow a commit of the metadata.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time between two questions for the status of the archive.
+const ARCHIVE_INTERVAL: Duration = Duration::from_secs(2);
 
 fn no_controller() -> Error {
     Error::new(ErrorKind::NoController, "the metadata leader has changed or is silent; retry")
@@ -26,6 +30,23 @@ impl Survey {
     /// Cancels a move, and returns the version of the metadata that contains the cancellation.
     pub(crate) async fn cancel_move(&self, request: CancelRequest) -> Result<u64, Error> {
         self.ask_controller(Question::CancelMove(request)).await?.version.ok_or_else(no_controller)
+    }
+
+    /// Fetches the controller's status of the archive, while the settings have one.
+    pub(crate) async fn follow_archive(self) {
+        let view = &self.engine.view;
+        let mut settings = self.engine.settings.clone();
+        let can_answer =
+            |id| view.metadata().broker(id).is_some_and(|b| b.supported_level() >= LEVEL_ARCHIVE);
+
+        while settings.wait_for(|settings| settings.archive.is_some()).await.is_ok() {
+            if let Some(id) = view.controller().filter(|id| *id != view.broker && can_answer(*id))
+                && let Ok(answer) = self.ask(id, Question::Archive).await
+            {
+                self.engine.archive.set_reported(id, answer.archive);
+            }
+            clock::pause(ARCHIVE_INTERVAL).await;
+        }
     }
 
     /// Unlike [`Self::ask`], this passes refusals on.

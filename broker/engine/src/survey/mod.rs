@@ -1,6 +1,6 @@
 //! Collects what only single brokers know: the counts of the queues that they lead, their
-//! connections, and the controller's view of the balance. Nothing here is authorized; listeners use
-//! the facade, for example a [`Catalog`](crate::Catalog).
+//! connections, and the controller's view of the balance and the archive. Nothing here is
+//! authorized; listeners use the facade, for example a [`Catalog`](crate::Catalog).
 
 mod connections;
 mod controller;
@@ -15,6 +15,7 @@ use crate::auth::authenticate::Authenticator;
 use crate::balancing::{Balance, CancelRequest, MoveRequest};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
+use crate::runtime::archive::ArchiveStatus;
 use bytes::Bytes;
 use connections::ConnectionFilter;
 use counts::Place;
@@ -37,6 +38,7 @@ enum Question {
     Balance,
     Move(MoveRequest),
     CancelMove(CancelRequest),
+    Archive,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -49,6 +51,7 @@ struct Answer {
     balance: Option<Balance>,
     /// Version of the metadata that contains a move.
     version: Option<u64>,
+    archive: Option<ArchiveStatus>,
 }
 
 /// Asks brokers, and answers them. Clones share all state.
@@ -80,6 +83,9 @@ impl Survey {
                 Answer { counts: self.count_here(places).await?, ..Answer::default() }
             }
             Question::Connections(filter) => self.connections_here(&filter),
+            Question::Archive => {
+                Answer { archive: self.engine.own_archive_status(), ..Answer::default() }
+            }
             Question::Balance => {
                 Answer { balance: Some(self.engine.balance_here().await?), ..Answer::default() }
             }

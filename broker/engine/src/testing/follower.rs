@@ -148,6 +148,10 @@ impl Remote for Link {
         Box::pin(ready(unreachable()))
     }
 
+    fn archive(&self, _: &Broker, _: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
+        Box::pin(ready(unreachable()))
+    }
+
     fn survey(&self, _: &Broker, _: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
         Box::pin(ready(unreachable()))
     }

@@ -5,10 +5,10 @@ use crate::pages::{self, Behind, PageSpace, StatusPosition};
 use std::collections::{BTreeSet, HashSet};
 use std::ops::Bound::{self, Unbounded};
 use tonic::Request;
-use weir_engine::PartitionStatus;
 use weir_engine::facade::cluster::ClusterView;
 use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_engine::model::{self, METADATA_GROUP, RaftGroupId, ReplicaStatus};
+use weir_engine::{ArchivePoint, ArchiveState, ArchiveStatus, PartitionStatus};
 use weir_proto::v1::metadata_server::Metadata;
 use weir_proto::{digests, v1};
 use weir_rpc::api::RpcResult;
@@ -20,6 +20,27 @@ use weir_rpc::status::OrStatus as _;
 
 /// Limit of the error about settings in a status, which may quote the file.
 const RELOAD_ERROR_CHARS_MAX: usize = 1_000;
+
+fn archive(status: ArchiveStatus) -> v1::ArchiveStatus {
+    let state = match status.state {
+        ArchiveState::Unknown => v1::ArchiveState::Unspecified,
+        ArchiveState::Current => v1::ArchiveState::Current,
+        ArchiveState::Behind => v1::ArchiveState::Behind,
+        ArchiveState::Inexact => v1::ArchiveState::Inexact,
+        ArchiveState::BucketUnreachable => v1::ArchiveState::BucketUnreachable,
+        ArchiveState::BucketUnsuitable => v1::ArchiveState::BucketUnsuitable,
+        ArchiveState::ArchiveInUse => v1::ArchiveState::ArchiveInUse,
+        ArchiveState::Fenced => v1::ArchiveState::Fenced,
+    };
+    let point = |ArchivePoint { number, time_ms }| v1::ArchivePoint { number, time_ms };
+    v1::ArchiveStatus {
+        url: status.url,
+        state: state.into(),
+        message: status.message,
+        newest: status.newest.map(point),
+        newest_exact: status.newest_exact.map(point),
+    }
+}
 
 fn partition(cluster: &ClusterView<'_>, partition: u32, group: u64) -> v1::Partition {
     let assignment = cluster.assignment(RaftGroupId(group));
@@ -281,6 +302,7 @@ impl Metadata for GrpcContext {
             rolled_back_brokers: cluster.rolled_back().iter().map(|b| b.0).collect(),
             damaged_brokers: cluster.damaged_brokers().iter().map(|b| b.0).collect(),
             full_brokers: cluster.full_brokers().iter().map(|b| b.0).collect(),
+            archive: if only_routes { None } else { cluster.archive().map(archive) },
             ..Default::default()
         };
         if cluster.is_hidden() {

@@ -4,7 +4,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use weir_archive::{Archive, Objects};
 use weir_bucket::{Client, Failure, Folder, Url, without_credentials};
@@ -19,36 +19,61 @@ const BYTES_PER_SECOND_MIN: u64 = 200 << 10;
 const RESPONSE_BYTES_MAX: u64 = 128 << 20;
 
 struct BucketObjects<C> {
-    folder: Folder,
+    url: String,
+    folder: OnceLock<Folder>,
     count: C,
 }
 
 /// Opens the archive at a URL, with the credentials in the process's variables. It makes no request.
 pub fn open(url: &str) -> anyhow::Result<Archive> {
-    open_counted(url, |_, _| {})
+    let folder = open_folder(url)?.into();
+    let count = |_: &'static str, _: bool| {};
+    Ok(Archive::new(Arc::new(BucketObjects { url: url.to_owned(), folder, count })))
 }
 
-/// As [`open`]. `count` gets the operation of each request, and whether it has succeeded.
-pub(super) fn open_counted(
+/// Returns a URL as it is, and the `file://` URL of a path.
+pub fn url_of(url_or_path: &str) -> std::io::Result<String> {
+    if url_or_path.contains("://") {
+        return Ok(url_or_path.to_owned());
+    }
+    Ok(Url::File(std::path::absolute(url_or_path)?).to_string())
+}
+
+/// As [`open`], but each request fails while the URL or the credentials are unusable. `count` gets
+/// the operation of each request, and whether it has succeeded.
+pub(super) fn open_lazily(
     url: &str,
     count: impl Fn(&'static str, bool) + Send + Sync + 'static,
-) -> anyhow::Result<Archive> {
+) -> Archive {
+    Archive::new(Arc::new(BucketObjects { url: url.to_owned(), folder: OnceLock::new(), count }))
+}
+
+fn open_folder(url: &str) -> anyhow::Result<Folder> {
     let parsed: Url =
         url.parse().with_context(|| format!("cannot use {}", without_credentials(url)))?;
-    let folder = Client::new(std::env::vars_os()).folder(&parsed)?.with_patience(PATIENCE);
-    Ok(Archive::new(Arc::new(BucketObjects { folder, count })))
+    Ok(Client::new(std::env::vars_os()).folder(&parsed)?.with_patience(PATIENCE))
 }
 
 impl<C: Fn(&'static str, bool)> BucketObjects<C> {
-    async fn request<T>(
-        &self,
+    fn folder(&self) -> Result<&Folder, String> {
+        if let Some(folder) = self.folder.get() {
+            return Ok(folder);
+        }
+        let opened = open_folder(&self.url).map_err(|error| format!("{error:#}"))?;
+        Ok(self.folder.get_or_init(|| opened))
+    }
+
+    async fn request<'a, T, R: Future<Output = Result<T, Failure>>>(
+        &'a self,
         operation: &'static str,
         key: &str,
         bytes: u64,
-        request: impl Future<Output = Result<T, Failure>>,
+        request: impl FnOnce(&'a Folder) -> R,
     ) -> Result<T, String> {
+        let folder = self.folder().inspect_err(|_| (self.count)(operation, false))?;
+
         let limit = REQUEST_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
-        let outcome = match tokio::time::timeout(limit, request).await {
+        let outcome = match tokio::time::timeout(limit, request(folder)).await {
             Ok(outcome) => outcome.map_err(|failure| failure.to_string()),
             Err(_) => Err(format!(
                 "the request to {operation} {key} has not ended within {} s; check the store and \
@@ -69,7 +94,7 @@ impl<C: Fn(&'static str, bool) + Send + Sync> Objects for BucketObjects<C> {
         parts: Vec<Bytes>,
     ) -> BoxFuture<'a, Result<bool, String>> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
-        Box::pin(self.request("create", key, bytes, self.folder.create(key, parts)))
+        Box::pin(self.request("create", key, bytes, move |folder| folder.create(key, parts)))
     }
 
     fn get<'a>(
@@ -79,14 +104,16 @@ impl<C: Fn(&'static str, bool) + Send + Sync> Objects for BucketObjects<C> {
     ) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
         let wanted = range.as_ref().map_or(u64::MAX, |range| range.end.saturating_sub(range.start));
         let bytes = wanted.min(RESPONSE_BYTES_MAX);
-        Box::pin(self.request("get", key, bytes, self.folder.get(key, range)))
+        Box::pin(self.request("get", key, bytes, move |folder| folder.get(key, range)))
     }
 
-    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
-        Box::pin(self.request("list", folder, RESPONSE_BYTES_MAX, self.folder.list(folder)))
+    fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
+        Box::pin(
+            self.request("list", prefix, RESPONSE_BYTES_MAX, move |folder| folder.list(prefix)),
+        )
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(self.request("delete", key, 0, self.folder.delete(key)))
+        Box::pin(self.request("delete", key, 0, move |folder| folder.delete(key)))
     }
 }

@@ -1,3 +1,153 @@
-//! Runs the archiver of this broker.
+//! Starts, replaces and stops this broker's archiver as its settings change.
 
 pub mod bucket;
+mod host;
+
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use host::EngineHost;
+use std::sync::Arc;
+use std::time::Duration;
+use weir_archive::Archiver;
+use weir_archive::archiver::{Settings, State};
+use weir_archive::format::PointMark;
+use weir_core::archive::ArchiveLimits;
+use weir_engine::runtime::archive::ArchiveHook;
+use weir_engine::runtime::clock;
+use weir_engine::{ArchivePoint, ArchiveState, ArchiveStatus, Engine};
+use weir_security::settings::Archive;
+
+/// Tests set this variable, so that seconds and a few MiB produce every kind of object.
+const SMALL_VARIABLE: &str = "WEIR_TEST_SMALL_ARCHIVE";
+/// Time between two checks whether the state has changed.
+const STATE_INTERVAL: Duration = Duration::from_secs(1);
+
+struct Hook {
+    archiver: Arc<Archiver>,
+    url: String,
+}
+
+impl ArchiveHook for Hook {
+    fn answer(&self, question: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+        self.archiver.answer(question).boxed()
+    }
+
+    fn status(&self, time_ms: u64) -> Option<ArchiveStatus> {
+        let status = self.archiver.status(time_ms)?;
+        let point = |PointMark { number, time_ms }| ArchivePoint { number, time_ms };
+        Some(ArchiveStatus {
+            url: self.url.clone(),
+            state: match status.state {
+                State::Current => ArchiveState::Current,
+                State::Behind => ArchiveState::Behind,
+                State::Inexact => ArchiveState::Inexact,
+                State::BucketUnreachable => ArchiveState::BucketUnreachable,
+                State::BucketUnsuitable => ArchiveState::BucketUnsuitable,
+                State::ArchiveInUse => ArchiveState::ArchiveInUse,
+                State::Fenced => ArchiveState::Fenced,
+            },
+            message: status.message,
+            newest: status.newest.map(point),
+            newest_exact: status.newest_exact.map(point),
+            since_ms: status.since_ms,
+        })
+    }
+}
+
+/// Follows the settings. Never returns.
+pub(crate) async fn supervise(engine: Engine) {
+    let mut settings = engine.settings.clone();
+    let mut is_archiving = false;
+    loop {
+        let wanted = settings.borrow().archive.clone();
+        let changed = async {
+            if settings.wait_for(|settings| settings.archive != wanted).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        };
+
+        if let Some(archive) = &wanted {
+            is_archiving = true;
+            tokio::select! {
+                () = changed => {}
+                () = run(&engine, archive) => return,
+            }
+        } else {
+            if std::mem::take(&mut is_archiving) {
+                stop(&engine);
+            }
+            changed.await;
+        }
+    }
+}
+
+async fn run(engine: &Engine, archive: &Archive) {
+    let url = archive.url.clone();
+    let settings = Settings {
+        url: url.clone(),
+        interval_ms: archive.interval_ms().expect("the settings are checked"),
+        history_ms: archive.history_ms().expect("the settings are checked"),
+        limits: limits(),
+        points: Default::default(),
+    };
+    tracing::info!(url, interval_ms = settings.interval_ms, "archiving");
+    engine.metrics.archive.set_interval(Some(settings.interval_ms));
+
+    let metrics = engine.metrics.clone();
+    let count = move |operation, is_ok| metrics.archive.count_request(operation, is_ok);
+    let host = Arc::new(EngineHost(engine.clone()));
+    let archiver = Arc::new(Archiver::new(host, bucket::open_lazily(&url, count), settings));
+    let hook: Arc<dyn ArchiveHook> = Arc::new(Hook { archiver: archiver.clone(), url });
+    engine.archive.set(&hook);
+
+    tokio::join!(archiver.run(), log_states(engine));
+}
+
+fn stop(engine: &Engine) {
+    for shard in 0..engine.driver.shards().count() {
+        drop(engine.driver.update_shard(shard, |node| node.set_archiving(None)));
+    }
+    engine.metrics.archive.set_interval(None);
+    tracing::info!("stopped archiving");
+}
+
+fn limits() -> ArchiveLimits {
+    if std::env::var_os(SMALL_VARIABLE).is_none() {
+        return ArchiveLimits::default();
+    }
+    ArchiveLimits {
+        object_bytes: 256 << 10,
+        block_bytes: 32 << 10,
+        segment_ms: 2_000,
+        merge_bytes: 16 << 10,
+        index_segments: 4,
+        rebase_ms: 5_000,
+        ..Default::default()
+    }
+}
+
+/// Logs each change of the state, while this broker is the controller.
+async fn log_states(engine: &Engine) {
+    let mut known = None;
+    loop {
+        clock::pause(STATE_INTERVAL).await;
+        let Some(ArchiveStatus { state, message: cause, .. }) = engine.own_archive_status() else {
+            known = None;
+            continue;
+        };
+
+        let before = known.replace(state);
+        if before == Some(state)
+            || !engine.metrics.log_limiter.admit_burst("archive state", None, &format!("{state:?}"))
+        {
+            continue;
+        }
+        match (before, state) {
+            (_, ArchiveState::Current) => tracing::info!("the archive is current"),
+            // Every controller begins so.
+            (None, ArchiveState::Behind) => tracing::info!(cause, "the archive is behind"),
+            _ => tracing::warn!(?state, cause, "the archive is not current"),
+        }
+    }
+}

@@ -150,6 +150,8 @@ async fn forged_calls_to_the_peer_port_change_nothing() {
         assert_eq!(reason(peer.transact(transact).await.unwrap_err()), wanted);
         let survey = v1::SurveyRequest { hello: hello.clone(), question: Bytes::new() };
         assert_eq!(reason(peer.survey(survey).await.unwrap_err()), wanted);
+        let archive = v1::ArchiveRequest { hello: hello.clone(), question: Bytes::new() };
+        assert_eq!(reason(peer.archive(archive).await.unwrap_err()), wanted);
         if hello.is_some() {
             let cluster_id = cluster.to_owned();
             let join = v1::JoinRequest { passed_on: hello, cluster_id, ..Default::default() };

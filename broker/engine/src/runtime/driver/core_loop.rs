@@ -10,6 +10,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 use std::thread::JoinHandle;
+use std::time::Instant;
 use weir_core::effects::{Effects, Fetch, ReplicaEvent, Round};
 use weir_core::ids::Ticket;
 use weir_core::node::Node;
@@ -40,6 +41,8 @@ pub(super) struct CoreLoop {
     pub(super) event_log: EventLog,
     pub(super) last_ticket: u64,
     pub(super) stop: Option<Arc<Stopping>>,
+    /// Set from a pause until the gate admits the shard.
+    pub(super) held_since: Option<Instant>,
 }
 
 impl CoreLoop {
@@ -130,6 +133,7 @@ impl CoreLoop {
             Event::Resign => node.resign(),
             Event::Transfer(group, to) => node.transfer_leadership(group, to),
             Event::Inspect(read) => read(node),
+            Event::Pause => self.held_since = Some(Instant::now()),
             Event::Stop(stopped) => self.stop = Some(stopped),
         }
     }

@@ -80,7 +80,7 @@ impl Driver {
     }
 
     /// Calls a shard; the effects are executed in the same turn.
-    pub(crate) fn update_shard<T: Send + 'static>(
+    pub fn update_shard<T: Send + 'static>(
         &self,
         shard: usize,
         call: impl FnOnce(&mut Node) -> T + Send + 'static,

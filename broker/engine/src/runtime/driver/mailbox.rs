@@ -1,6 +1,7 @@
 //! Each shard's queue of events, and the choice of the thread that runs its next turn.
 
 use super::core_loop::CoreLoop;
+use super::pause::SharedGate;
 use super::requests::Event;
 use crate::runtime::exit::{EndOnPanic, fail_stop};
 use std::collections::VecDeque;
@@ -8,7 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, TryLockError};
 use std::thread::Thread;
 use std::time::Instant;
-use weir_core::ids::{METADATA_GROUP, Ticket};
+use weir_core::archive::points::{Answer, CallId, Request};
+use weir_core::ids::{BrokerId, METADATA_GROUP, Ticket};
 use weir_core::node::incarnation::Startup;
 use weir_core::replica::Replica;
 use weir_core::shards::{FIRST_SHARD, Handoff, Shards};
@@ -58,6 +60,14 @@ impl Mailbox {
         }
     }
 
+    /// Keeps the shard from handling any further event before it has passed the gate.
+    fn hold(&self) {
+        let mut inbox = self.inbox();
+        if !inbox.ended {
+            inbox.events.push_front(Event::Pause);
+        }
+    }
+
     /// Wakes the shard's thread for events that arrived while the shard was running here.
     fn wake_if_pending(&self) {
         if !self.inbox().events.is_empty() {
@@ -74,21 +84,53 @@ impl Mailbox {
 
 /// Sends requests to the shards of the core, and runs an idle shard on the calling thread.
 #[derive(Clone)]
-pub struct Driver(Arc<[Mailbox]>);
+pub struct Driver(Arc<Shared>);
+
+struct Shared {
+    mailboxes: Box<[Mailbox]>,
+    gate: SharedGate,
+}
 
 impl Driver {
     /// Creates the driver of a core that has not started yet.
     pub fn new(shards: Shards) -> Self {
-        Self((0..shards.count()).map(|_| Mailbox::default()).collect())
+        let mailboxes = (0..shards.count()).map(|_| Mailbox::default()).collect();
+        Self(Arc::new(Shared { mailboxes, gate: SharedGate::new(shards.count()) }))
     }
 
     /// The division of the groups among the shards.
     pub fn shards(&self) -> Shards {
-        Shards::new(self.0.len())
+        Shards::new(self.0.mailboxes.len())
     }
 
     pub(super) fn mailbox(&self, shard: usize) -> &Mailbox {
-        &self.0[shard]
+        &self.0.mailboxes[shard]
+    }
+
+    /// Passes a controller's request to the gate. A release is answered with its pause's report.
+    pub async fn ask_gate(
+        &self,
+        controller: BrokerId,
+        call: CallId,
+        request: Request,
+    ) -> Option<Answer> {
+        let Shared { mailboxes, gate } = &*self.0;
+        let hold_all = || mailboxes.iter().for_each(Mailbox::hold);
+        let answer = gate.receive(controller, call, request, hold_all);
+        if request != Request::RollCall {
+            mailboxes.iter().for_each(Mailbox::wake);
+        }
+
+        match request {
+            Request::Release(_) => gate.report(call).await.map(Answer::Report),
+            Request::RollCall | Request::Pause => answer,
+        }
+    }
+
+    /// Replaces the gate by one that expires after this time.
+    #[cfg(test)]
+    pub(super) fn set_pause_ms(&self, pause_ms: u64) {
+        self.0.gate.set_pause_ms(self.shards().count(), pause_ms);
     }
 
     /// Sends events. A core that has stopped drops them together with the senders of their answers.
@@ -136,7 +178,7 @@ impl Driver {
     }
 
     pub(super) fn send_to_all(&self, event: impl Fn() -> Event) {
-        self.send_parts((0..self.0.len()).map(|shard| (shard, [event()])));
+        self.send_parts((0..self.shards().count()).map(|shard| (shard, [event()])));
     }
 
     /// Adds an event at once, but lets the other runnable tasks add theirs before the turn. If the
@@ -159,6 +201,10 @@ impl CoreLoop {
             return mailbox.wake();
         }
         let _end = EndOnPanic("the core");
+        if self.held_since.is_some() && !self.try_pass_gate(driver) {
+            return;
+        }
+
         let begun = Instant::now();
         let now = self.view.now();
         self.node.set_now(now);
@@ -166,8 +212,8 @@ impl CoreLoop {
             let Some(event) = mailbox.inbox().events.pop_front() else { break };
             self.last_ticket += 1;
             self.handle(event, Ticket(self.last_ticket));
-            if self.stop.is_some() {
-                mailbox.wake();
+            if self.stop.is_some() || self.held_since.is_some() {
+                mailbox.wake(); // its thread ends the shard, or makes the note
                 break;
             }
         }
@@ -190,10 +236,20 @@ impl CoreLoop {
 
         mailbox.stalled_ms.store(self.node.stalled_for_ms(), Ordering::Relaxed);
         if is_first {
-            let stalls = driver.0.iter().map(|shard| shard.stalled_ms.load(Ordering::Relaxed));
+            let stalls =
+                driver.0.mailboxes.iter().map(|shard| shard.stalled_ms.load(Ordering::Relaxed));
             self.view.stalled_ms.store(stalls.max().unwrap_or(0), Ordering::Relaxed);
             self.view.clock_correction_ms.store(self.node.clock_correction_ms(), Ordering::Relaxed);
         }
         self.busy_seconds.inc_by(begun.elapsed().as_secs_f64());
+    }
+
+    /// Returns true if a held shard may take turns again.
+    fn try_pass_gate(&mut self, driver: &Driver) -> bool {
+        let is_admitted = driver.0.gate.try_pass(&mut self.node);
+        if let Some(since) = self.held_since.take_if(|_| is_admitted) {
+            self.metrics.archive.pause_seconds.observe(since.elapsed());
+        }
+        is_admitted
     }
 }

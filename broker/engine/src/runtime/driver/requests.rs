@@ -146,6 +146,8 @@ pub(super) enum Event {
     Resign,
     Transfer(RaftGroupId, BrokerId),
     Inspect(Box<dyn FnOnce(&mut Node) + Send>),
+    /// The gate has closed. The shard ends its turn, and begins none until the gate admits it.
+    Pause,
     /// Stops the node: writes checkpoints, then ends the disk threads.
     Stop(Arc<Stopping>),
 }

@@ -18,6 +18,8 @@ use weir_core::storage::Store;
 
 /// Time between two turns of the core's thread that is logged, ms. It has a turn with every tick.
 const STALL_MS: u64 = 1_000;
+/// Time after which a held shard checks whether the gate has expired. A release wakes it.
+const GATE_CHECK: Duration = Duration::from_millis(2);
 
 /// Runs each shard on its own thread and on those of its callers, until [`Driver::stop`]. `peers`
 /// returns the sender of a shard.
@@ -75,6 +77,7 @@ pub(super) fn install(
         event_log: EventLog::default(),
         last_ticket: 0,
         stop: None,
+        held_since: None,
     };
     *driver.mailbox(shard).core.lock().unwrap_or_else(PoisonError::into_inner) = Some(core);
 
@@ -109,8 +112,11 @@ fn run(driver: &Driver, shard: usize, disk_thread: JoinHandle<()>) {
         }
 
         let pause_ms = core.node.next_tick_ms().saturating_sub(now_ms);
+        let is_held = core.held_since.is_some();
         drop(place);
-        if mailbox.inbox().events.is_empty() {
+        if is_held {
+            std::thread::park_timeout(GATE_CHECK);
+        } else if mailbox.inbox().events.is_empty() {
             // at least 1 ms, so that other threads can take the lock
             std::thread::park_timeout(Duration::from_millis(pause_ms.max(1)));
         }

@@ -1,0 +1,119 @@
+//! The engine's side of the archiver. The server runs it, so that the engine links no bucket.
+
+use crate::error::{Error, ErrorKind};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+use weir_core::ids::BrokerId;
+
+/// Age at which the controller's status counts as unknown at another broker.
+const STATUS_AGE_MAX: Duration = Duration::from_secs(10);
+
+/// How well the archive follows the cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ArchiveState {
+    /// The controller has not reported lately.
+    #[default]
+    Unknown,
+    /// The newest point is recent and exact.
+    Current,
+    /// There is no recent point, or it lacks recent records of some groups.
+    Behind,
+    /// The newest point may contain a transaction in part.
+    Inexact,
+    /// Requests to the bucket fail.
+    BucketUnreachable,
+    /// The store does not do what an archive needs.
+    BucketUnsuitable,
+    /// The archive belongs to another cluster.
+    ArchiveInUse,
+    /// A copy of this cluster has taken over the archive.
+    Fenced,
+}
+
+/// A point of the archive.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ArchivePoint {
+    /// Its number.
+    pub number: u64,
+    /// Its time, ms since the epoch.
+    pub time_ms: u64,
+}
+
+/// What the controller reports. Brokers of different versions exchange it as JSON.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ArchiveStatus {
+    /// Address of the archive, as in the settings.
+    pub url: String,
+    /// The summary.
+    pub state: ArchiveState,
+    /// Its cause; empty if all is well.
+    pub message: String,
+    /// The newest point.
+    pub newest: Option<ArchivePoint>,
+    /// The newest exact point.
+    pub newest_exact: Option<ArchivePoint>,
+    /// Monotonic time of the controller at which it has begun, ms.
+    #[serde(skip)]
+    pub since_ms: u64,
+}
+
+/// A running archiver.
+pub trait ArchiveHook: Send + Sync {
+    /// Answers the encoded question of another broker.
+    fn answer(&self, question: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
+
+    /// Returns the status at a time in ms since the epoch; `None` except at the controller.
+    fn status(&self, time_ms: u64) -> Option<ArchiveStatus>;
+}
+
+/// This broker's archiver, and what the controller has reported.
+#[derive(Default)]
+pub struct ArchiveSlot {
+    /// Weak, because the archiver holds the engine.
+    hook: Mutex<Option<Weak<dyn ArchiveHook>>>,
+    reported: Mutex<Option<Reported>>,
+}
+
+struct Reported {
+    controller: BrokerId,
+    at: Instant,
+    status: ArchiveStatus,
+}
+
+impl ArchiveSlot {
+    /// Uses an archiver until it is dropped or replaced.
+    pub fn set(&self, hook: &Arc<dyn ArchiveHook>) {
+        *self.hook.lock() = Some(Arc::downgrade(hook));
+    }
+
+    fn hook(&self) -> Option<Arc<dyn ArchiveHook>> {
+        self.hook.lock().as_ref()?.upgrade()
+    }
+
+    /// Answers the encoded question of another broker.
+    pub async fn serve_peer(&self, question: Bytes) -> Result<Bytes, Error> {
+        let text = "the broker has no archive in its settings; give all brokers the same section";
+        let hook = self.hook().ok_or_else(|| Error::new(ErrorKind::FeatureNotEnabled, text))?;
+        hook.answer(question).await.map_err(|why| Error::new(ErrorKind::Invalid, why))
+    }
+
+    pub(crate) fn own_status(&self, time_ms: u64) -> Option<ArchiveStatus> {
+        self.hook()?.status(time_ms)
+    }
+
+    pub(crate) fn set_reported(&self, controller: BrokerId, status: Option<ArchiveStatus>) {
+        let reported = status.map(|status| Reported { controller, at: Instant::now(), status });
+        *self.reported.lock() = reported;
+    }
+
+    /// Returns what a controller has reported lately.
+    pub(crate) fn reported_by(&self, controller: BrokerId) -> Option<ArchiveStatus> {
+        let reported = self.reported.lock();
+        let reported = reported.as_ref().filter(|reported| reported.controller == controller)?;
+        (reported.at.elapsed() < STATUS_AGE_MAX).then(|| reported.status.clone())
+    }
+}

@@ -44,6 +44,20 @@ impl Group {
 }
 
 impl CoordinatorState {
+    /// Takes a step outside the log, as its leader would, unless it is taken already.
+    pub fn catch_up(&mut self, taken: &TakenStep) {
+        let TakenStep { source, step } = taken;
+        if step.number <= self.taken.last(*source) {
+            return;
+        }
+
+        let group = self.group(&step.group);
+        if let Some(newer) = group.and_then(|group| group.newer_than_commit(step)) {
+            self.add_pending(&step.group, newer.producer, &newer.offsets);
+        }
+        self.take_step(&step.group, taken);
+    }
+
     /// Applies a step for the group with a full name.
     pub(super) fn take_step(&mut self, name: &str, TakenStep { source, step }: &TakenStep) {
         self.taken.record(*source, step.number);

@@ -176,7 +176,7 @@ impl PartitionTransactions {
     }
 
     /// Applies a step without a batch. A committed release acknowledges its messages in `cursors`.
-    pub(crate) fn take(&mut self, TakenStep { source, step }: &TakenStep, cursors: &mut Cursors) {
+    pub fn take(&mut self, TakenStep { source, step }: &TakenStep, cursors: &mut Cursors) {
         self.taken.record(*source, step.number);
         self.steps += 1;
         match step.kind() {

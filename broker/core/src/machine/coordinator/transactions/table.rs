@@ -77,6 +77,11 @@ impl TransactionTable {
         self.last_number
     }
 
+    /// The steps that their participants have not confirmed, in the order of each channel.
+    pub fn unconfirmed_steps(&self) -> impl Iterator<Item = &Step> {
+        self.channels.values().flatten().map(|queued| &queued.step)
+    }
+
     /// Sets [`Step::decided_ms`]. Only the applied table has the same times at every leader.
     pub(crate) fn date(&self, step: &mut Step) {
         if matches!(step.kind(), StepKind::Append | StepKind::End)

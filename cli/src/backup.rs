@@ -1,7 +1,7 @@
 //! `weir backup` and `weir restore`.
 
 use crate::consume::Stop;
-use crate::{Output, args, counted, usage};
+use crate::{Output, archive, args, counted, usage};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
@@ -63,12 +63,20 @@ enum BackupCommand {
   weir restore monday.backup tuesday.backup --until 2026-01-27T08:00:00Z
   weir restore monday.backup tuesday.backup --as-of 2026-01-27T08:00:00Z
   weir restore monday.backup --topic orders --as orders-monday
-  ssh vault cat monday.backup | weir restore - --topic orders")]
+  ssh vault cat monday.backup | weir restore - --topic orders
+  weir restore --archive s3://east/weir --point 4711 --topic orders")]
 pub(crate) struct Restore {
     /// A full backup, and then its increments in order: files, s3://BUCKET/KEY, gs://BUCKET/KEY,
     /// az://CONTAINER/KEY, or - for standard input.
-    #[arg(required_unless_present = "abort")]
+    #[arg(required_unless_present_any = ["abort", "archive"])]
     backups: Vec<Location>,
+    /// Restore from this archive instead of a backup: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX,
+    /// az://CONTAINER/PREFIX or a folder.
+    #[arg(long, value_name = "URL", conflicts_with = "backups")]
+    archive: Option<Location>,
+    /// Point of the archive. Default: the newest.
+    #[arg(long, value_name = "NUMBER", value_parser = args::whole, requires = "archive", conflicts_with_all = ["backups", "as_of"])]
+    point: Option<u64>,
     /// Topic, or pattern of topics, to restore with its subscriptions. Can be repeated. Default: all.
     #[arg(long = "topic", value_name = "TOPIC", value_parser = topics)]
     topics: Vec<String>,
@@ -80,7 +88,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "TIME", value_parser = time)]
     until: Option<u64>,
     /// As --until, but with the topics and positions of the last backup before this time. Topics that
-    /// the next backup adds are restored, too.
+    /// the next backup adds are restored, too. With --archive, it chooses the last point up to this time.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "until")]
     as_of: Option<u64>,
     /// Replicas of the topics that the restore creates. Default: as in the backup.
@@ -90,7 +98,7 @@ pub(crate) struct Restore {
     #[arg(long)]
     finish: bool,
     /// Restore nothing, but delete what a restore that was killed has left.
-    #[arg(long, conflicts_with_all = ["backups", "topics", "new_name", "until", "as_of", "replicas", "finish"])]
+    #[arg(long, conflicts_with_all = ["backups", "archive", "point", "topics", "new_name", "until", "as_of", "replicas", "finish"])]
     abort: bool,
 }
 
@@ -101,7 +109,7 @@ fn topics(text: &str) -> Result<String, String> {
     args::name(&format!("{namespace}{example}")).map(|_| text.to_owned())
 }
 
-fn time(text: &str) -> Result<u64, String> {
+pub(crate) fn time(text: &str) -> Result<u64, String> {
     match args::position(text) {
         Ok(From::Time(ms)) => Ok(ms),
         _ => {
@@ -227,7 +235,18 @@ pub(crate) async fn restore(
     command: Restore,
     output: Output,
 ) -> anyhow::Result<()> {
-    let Restore { backups, topics, new_name, until, as_of, replicas, finish, abort } = command;
+    let Restore {
+        backups,
+        archive,
+        point,
+        topics,
+        new_name,
+        until,
+        as_of,
+        replicas,
+        finish,
+        abort,
+    } = command;
     if abort {
         let aborted = weir_backup::abort(client).await?;
         let text =
@@ -245,8 +264,11 @@ pub(crate) async fn restore(
         replicas,
         only_finishes: finish,
     };
-    let restored =
-        weir_backup::restore(client, &backups, &options, progress.clone(), stop.requested()).await;
+    let (observer, stop) = (progress.clone(), stop.requested());
+    let restored = match &archive {
+        Some(url) => archive::restore(client, url, point, options, observer, stop).await,
+        None => weir_backup::restore(client, &backups, &options, observer, stop).await,
+    };
     progress.bar.finish_and_clear();
     let (text, json) = summary("restored", restored?);
     Ok(output.done(text, json)?)

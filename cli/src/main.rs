@@ -6,6 +6,7 @@
 
 mod access;
 mod admin;
+mod archive;
 mod args;
 mod backup;
 mod bench;
@@ -163,8 +164,11 @@ The exit code is 1 if a check fails or the cluster is unhealthy.")]
     Reply(request::Reply),
     /// Writes topics with their records, subscriptions, groups and exchanges to a file or a bucket.
     Backup(backup::Backup),
-    /// Restores a backup into topics that do not exist or are empty.
+    /// Restores a backup, or a point of an archive, into topics that do not exist or are empty.
     Restore(backup::Restore),
+    /// Lists, describes and verifies the points of an archive. It calls no broker.
+    #[command(subcommand)]
+    Archive(archive::Archive),
     /// Measures throughput and latency, and checks for lost messages.
     #[command(subcommand)]
     Bench(bench::Bench),
@@ -348,6 +352,7 @@ async fn run(cli: Cli) -> anyhow::Result<()> {
         Command::Reply(reply) => request::reply(&client.await?, reply, cli.output).await,
         Command::Backup(command) => backup::backup(client, command, cli.output).await,
         Command::Restore(command) => backup::restore(&client.await?, command, cli.output).await,
+        Command::Archive(command) => archive::run(command, cli.output).await,
         Command::Bench(bench) => bench::run(&client.await?, bench, cli.output).await,
         Command::Completions { shell } => {
             let mut script = Vec::new();
@@ -407,6 +412,8 @@ mod tests {
         "last",
         "until",
         "as-of",
+        "point",
+        "around",
         "from",
         "records",
         "size",

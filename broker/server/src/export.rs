@@ -1,9 +1,9 @@
 //! `weir-broker export`: writes an ordinary backup from the folders of stopped brokers, for a
 //! cluster that has lost its majority. It needs no other broker, and changes no folder.
 
-mod catalog;
+pub(crate) mod catalog;
 mod copies;
-mod log;
+pub(crate) mod log;
 
 use crate::output;
 use anyhow::{Context as _, ensure};
@@ -16,6 +16,8 @@ use std::sync::Arc;
 use tokio::signal::unix::{SignalKind, signal};
 use weir_backup::{Location, Observer, SharedObserver};
 use weir_core::ids::METADATA_GROUP;
+use weir_core::machine::Machine;
+use weir_core::machine::coordinator::CoordinatorState;
 use weir_core::machine::metadata::index::Metadata;
 
 /// What every export may get wrong, because no majority confirms its logs.
@@ -58,6 +60,33 @@ impl Observer for Notes {
     }
 }
 
+/// Returns the coordinators that the folders have, and notes what is missing.
+fn coordinators(
+    meta: &Metadata,
+    copies: &Copies,
+    notes: &dyn Observer,
+) -> anyhow::Result<Vec<CoordinatorState>> {
+    let mut found = Vec::new();
+    for id in meta.coordinators() {
+        let machine = copies.replay(id, "a coordinator of groups and transactions")?;
+        if let Some(Machine::Coordinator(state)) = machine {
+            found.push(state);
+        }
+    }
+
+    let all = meta.coordinators().count();
+    let absent = all - found.len();
+    if absent > 0 {
+        notes.note(format!(
+            "no folder has {absent} of the {all} coordinators; the offsets of their groups are missing"
+        ));
+    }
+    if found.iter().any(|state| state.transactions.unconfirmed_steps().next().is_some()) {
+        notes.note("a transaction was under way, and may be exported only in part".to_owned());
+    }
+    Ok(found)
+}
+
 /// Runs the command.
 pub fn run(Export { data, file }: &Export) -> anyhow::Result<()> {
     let is_terminal = *file == Location::Standard && std::io::stdout().is_terminal();
@@ -70,7 +99,7 @@ pub fn run(Export { data, file }: &Export) -> anyhow::Result<()> {
     let meta = machine.as_ref().and_then(|machine| machine.metadata());
     let meta = meta.context("no folder has the metadata of a cluster, so no topic is known")?;
     let meta = &Metadata::from(meta.as_ref().clone());
-    let catalog = catalog::of(meta, &copies, &*notes)?;
+    let catalog = catalog::of(meta, &coordinators(meta, &copies, &*notes)?, &*notes);
 
     let counts = crate::runtime()?.block_on(async {
         let mut terminate = signal(SignalKind::terminate())?;
@@ -80,10 +109,10 @@ pub fn run(Export { data, file }: &Export) -> anyhow::Result<()> {
                 _ = tokio::signal::ctrl_c() => {}
             }
         };
-        let logs = log::Logs { meta, copies: &copies, notes: &*notes };
+        let logs = log::Logs { meta, source: &copies, commit: None, notes: &*notes };
         weir_backup::write_full(file, &catalog, copies.file_bytes(), &notes, stop, async |writer| {
             logs.write(&catalog, writer).await?;
-            notes.note("any users, policies and issuers are left out".to_owned());
+            notes.note(catalog::SECURITY_LEFT_OUT.to_owned());
             Ok(gaps.0.lock().clone())
         })
         .await

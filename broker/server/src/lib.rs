@@ -4,6 +4,7 @@
 #![deny(clippy::print_stdout, clippy::print_stderr)] // see `output`
 
 pub mod archive;
+pub mod archive_tools;
 pub mod config;
 pub mod data_dir;
 mod data_loss;

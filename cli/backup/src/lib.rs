@@ -15,7 +15,7 @@ pub use backup::{BackupOptions, backup, write_full};
 pub use inspect::{Contents, Extent, inspect};
 pub use location::{Location, LocationParser, Output};
 pub use names::left_out_text;
-pub use restore::{RestoreOptions, abort, restore};
+pub use restore::{Pipe, RestoreOptions, abort, restore, restore_generated};
 
 use std::sync::Arc;
 

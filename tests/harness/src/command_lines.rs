@@ -6,7 +6,8 @@
 //! need a second broker.
 
 /// Placeholder for a file of manifests or a data folder. With `.policy` it is the manifest of the
-/// policy `erp`, with `.jwks` a key set, and with `.export` RabbitMQ's definitions.
+/// policy `erp`, with `.jwks` a key set, with `.export` RabbitMQ's definitions, and with `.archive`
+/// an archive.
 pub const PATH: &str = "PATH";
 
 /// The command lines.
@@ -104,6 +105,9 @@ pub const COMMANDS: &[&[&str]] = &[
     &["backup", "PATH.backup"],
     &["backup", "inspect", "PATH.backup"],
     &["restore", "PATH.backup", "--topic", "dead"],
+    &["archive", "points", "PATH.archive"],
+    &["archive", "describe", "PATH.archive"],
+    &["archive", "verify", "PATH.archive"],
     &["group", "delete", "billing", "--yes"],
     &["transaction", "list"],
     &["transaction", "describe", "shop", "order-1"],

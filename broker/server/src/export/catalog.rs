@@ -1,21 +1,24 @@
 //! The objects of an export, from the metadata and the coordinators.
 
-use super::copies::Copies;
 use std::collections::{BTreeMap, HashMap};
 use weir_backup::Observer;
 use weir_backup::format::{Binding, Catalog, Exchange, Header, Subscription, Topic};
+use weir_core::machine::coordinator::CoordinatorState;
 use weir_core::machine::coordinator::records::Group;
 use weir_core::machine::coordinator::transactions::requests::TransactionCounts;
 use weir_core::machine::metadata::state::{self, BoundBy, MetadataState};
 use weir_proto::v1;
 use weir_rpc::declare::{self, queues};
 
+/// The note about the objects that no backup has.
+pub(crate) const SECURITY_LEFT_OUT: &str = "any users, policies and issuers are left out";
+
 /// Returns what `weir backup` would write of a cluster with this metadata.
-pub(super) fn of(
+pub(crate) fn of(
     meta: &MetadataState,
-    copies: &Copies,
+    coordinators: &[CoordinatorState],
     notes: &dyn Observer,
-) -> anyhow::Result<Catalog> {
+) -> Catalog {
     let header = Header::of_full_backup(&meta.cluster_id);
     let topic = |topic: &state::Topic| Topic {
         id: topic.id,
@@ -50,7 +53,7 @@ pub(super) fn of(
     });
 
     let mut catalog = Catalog {
-        groups: groups(meta, copies, &topics, notes)?,
+        groups: groups(coordinators, &topics, notes),
         header,
         topics,
         subscriptions: subscriptions.collect(),
@@ -60,46 +63,28 @@ pub(super) fn of(
     };
     catalog.add_policies(meta.queue_policies.all().map(queues::policy_declared));
     catalog.retain(|_| true);
-    Ok(catalog)
+    catalog
 }
 
-/// Returns the consumer groups, and notes what the coordinators lack or hold back.
+/// Returns the consumer groups, and notes what the coordinators hold back.
 fn groups(
-    meta: &MetadataState,
-    copies: &Copies,
+    coordinators: &[CoordinatorState],
     topics: &[Topic],
     notes: &dyn Observer,
-) -> anyhow::Result<Vec<v1::Group>> {
+) -> Vec<v1::Group> {
     let names = HashMap::from_iter(topics.iter().map(|topic| (topic.id, &*topic.name)));
     let mut groups = Vec::new();
     let mut transactions = TransactionCounts::default();
-    let mut absent = 0;
-
-    for id in meta.coordinators() {
-        let machine = copies.replay(id, "a coordinator of groups and transactions")?;
-        match machine.as_ref().and_then(|machine| machine.coordinator()) {
-            Some(coordinator) => {
-                groups.extend(coordinator.groups().map(|group| with_offsets(group, &names)));
-                coordinator.transactions.count(&mut transactions);
-            }
-            None => absent += 1,
-        }
+    for coordinator in coordinators {
+        groups.extend(coordinator.groups().map(|group| with_offsets(group, &names)));
+        coordinator.transactions.count(&mut transactions);
     }
 
-    if absent > 0 {
-        let all = meta.coordinators().count();
-        notes.note(format!(
-            "no folder has {absent} of the {all} coordinators; the offsets of their groups are missing"
-        ));
-    }
     let undecided = transactions.pending + transactions.parked;
     if undecided > 0 {
         notes.note(format!("half messages that are not decided, and are left out: {undecided}"));
     }
-    if transactions.unconfirmed_ms.is_some() {
-        notes.note("a transaction was under way, and may be exported only in part".to_owned());
-    }
-    Ok(groups)
+    groups
 }
 
 fn with_offsets(group: &Group, names: &HashMap<u64, &str>) -> v1::Group {

@@ -1,9 +1,12 @@
 //! The replicas in the folders of stopped brokers: the newest copy of each group, its entries, and
 //! the state to which they lead.
 
+use super::log::{BatchError, Log, Partition, Source};
 use crate::stopped::StoppedFolder;
 use crate::{data_dir, output};
 use anyhow::{Context as _, bail, ensure};
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, stream};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
@@ -13,6 +16,7 @@ use weir_core::eraftpb::Entry;
 use weir_core::features::{LEVEL_MAX, UnknownRecord};
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::Machine;
+use weir_core::replica::tail::LogBatch;
 use weir_core::storage::{Store as _, StoreError, StoredGroup};
 use weir_store::rocks::RocksStore;
 use weir_store::synced;
@@ -159,7 +163,7 @@ impl Copies {
     }
 
     /// Returns the entries of a partition from the one that has `offset`, or from an earlier one.
-    pub(super) fn entries_from_offset(&self, group: RaftGroupId, offset: u64) -> Entries<'_> {
+    fn entries_from_offset(&self, group: RaftGroupId, offset: u64) -> Entries<'_> {
         let newest = self.groups.get(&group).and_then(|copies| copies.first());
         let first = newest.and_then(|copy| {
             // A damaged checkpoint is not loaded, but the entries after it may be whole.
@@ -176,13 +180,33 @@ impl Copies {
     }
 }
 
+impl Source for Copies {
+    fn partition<'a>(
+        &'a self,
+        log: &'a Log<'a>,
+    ) -> BoxFuture<'a, anyhow::Result<Option<Partition<'a>>>> {
+        Box::pin(async move {
+            let Some(Machine::Partition(state)) = self.replay(log.group(), &log.name)? else {
+                self.notes.note(format!("{}: missing, because no folder has a replica", log.name));
+                return Ok(None);
+            };
+
+            let entries = self.entries_from_offset(log.group(), state.cut.offset);
+            let batches = entries.filter_map(|entry| {
+                entry.map(|entry| LogBatch::of(&entry)).map_err(BatchError::Skipped).transpose()
+            });
+            Ok(Some(Partition { state, batches: stream::iter(batches).boxed() }))
+        })
+    }
+}
+
 fn one_entry(store: &RocksStore, group: RaftGroupId, index: u64) -> Result<Entry, StoreError> {
     Ok(store.entries(group, index, index + 1, 0)?.remove(0))
 }
 
 /// The entries of a group's newest copy. One that cannot be read is taken from another copy that
 /// has the same one, and is an error otherwise.
-pub(super) struct Entries<'a> {
+struct Entries<'a> {
     all: &'a Copies,
     copies: &'a [Copy],
     /// Index of the entry after those in `read`.

@@ -77,26 +77,43 @@ impl Archiver {
 
     async fn upload_segment(&self, archive: u64, upload: Upload) -> Result<(), ArchiveError> {
         let Upload { group, name, material, bytes } = upload;
+        let writer =
+            || SegmentWriter::new(group, SegmentName { random: self.host.random(), ..name });
+
         let memory = self.host.reserve(bytes.min(self.segment_bytes_max())).await;
-        let mut writer =
-            SegmentWriter::new(group, SegmentName { random: self.host.random(), ..name });
-        match material {
-            Material::Index(segments) => writer.add_segments(segments),
+        let segment = match material {
+            Material::Index(segments) => self.store(writer().with_segments(segments)).await?,
             Material::Batches { merged, batches } => {
                 let earlier = self.merged_batches(group, merged).await?;
-                writer = self.encode_batches(group, writer, earlier, batches).await?;
+                self.store(self.encode_batches(group, writer(), earlier, batches).await?.0).await?
             }
-        }
-
-        let Some((object, segment)) = writer.finish() else {
-            return Err(ArchiveError::Interrupted("retention has removed its records".to_owned()));
+            Material::Replacement(mut batches) => {
+                let mut segments = Vec::new();
+                while !batches.is_read() {
+                    let encoded;
+                    (encoded, batches) =
+                        self.encode_batches(group, writer(), Vec::new(), batches).await?;
+                    segments.push(self.store(encoded).await?);
+                }
+                match segments[..] {
+                    [only] => only,
+                    _ => self.store(writer().with_segments(segments)).await?,
+                }
+            }
         };
-        self.upload(ObjectKind::Segment, object).await?;
         drop(memory);
 
         let archived = Some(Archived { archive, segment: Some(segment) }.into());
         let record = Control { archived, ..Default::default() };
         self.host.control(group, name.term, record).await.map_err(ArchiveError::Interrupted)
+    }
+
+    async fn store(&self, writer: SegmentWriter) -> Result<Segment, ArchiveError> {
+        let Some((object, segment)) = writer.finish() else {
+            return Err(ArchiveError::Interrupted("retention has removed its records".to_owned()));
+        };
+        self.upload(ObjectKind::Segment, object).await?;
+        Ok(segment)
     }
 
     /// Leaves room for a segment to reach the next checkpoint.
@@ -127,7 +144,7 @@ impl Archiver {
         mut writer: SegmentWriter,
         mut earlier: Vec<ArchivedBatch>,
         mut batches: Batches,
-    ) -> Result<SegmentWriter, ArchiveError> {
+    ) -> Result<(SegmentWriter, Batches), ArchiveError> {
         let (block_bytes, bytes_max) = (self.settings.limits.block_bytes, self.segment_bytes_max());
         let encode = move || {
             while writer.bytes() < bytes_max {
@@ -138,7 +155,7 @@ impl Archiver {
                 earlier.append(&mut block);
                 writer.add_block(std::mem::take(&mut earlier));
             }
-            Ok(writer)
+            Ok((writer, batches))
         };
 
         self.host.blocking(encode).await?.map_err(|error| self.failed_read(group, error))

@@ -122,8 +122,9 @@ impl SegmentWriter {
     }
 
     /// Makes this the index of other segments.
-    pub(crate) fn add_segments(&mut self, segments: Vec<Segment>) {
+    pub(crate) fn with_segments(mut self, segments: Vec<Segment>) -> Self {
         self.footer.segments = segments;
+        self
     }
 
     /// Returns the object and its descriptor; `None` if it is empty.

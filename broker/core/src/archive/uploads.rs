@@ -31,6 +31,8 @@ pub enum Material {
         /// The segment may end before the last of them.
         batches: Batches,
     },
+    /// Batches that replace whole segments. If they need several, an index of these is listed.
+    Replacement(Batches),
     /// The descriptors of other segments.
     Index(Vec<Segment>),
 }
@@ -65,6 +67,11 @@ pub struct Batches {
 }
 
 impl Batches {
+    /// Returns true if the last batch was read.
+    pub fn is_read(&self) -> bool {
+        self.offsets.is_empty()
+    }
+
     /// Returns the next batches, which may wait for the disk. There are none at the end, and after
     /// retention has overtaken the reads.
     pub fn read(&mut self, bytes_max: usize) -> Result<Vec<ArchivedBatch>, StoreError> {

@@ -38,6 +38,7 @@ impl Node {
     /// Says whether this broker has an archive. If so, tombstones wait for their segments.
     pub fn set_archiving(&mut self, limits: Option<ArchiveLimits>) {
         self.archiving.limits = limits;
+        self.groups.values_mut().for_each(|group| group.rewrite = None);
         self.release_logs();
     }
 
@@ -88,7 +89,7 @@ impl Node {
     /// Offset from which a partition keeps its tombstones for the archive, which may have the
     /// records that they delete.
     pub(super) fn tombstones_needed_from(&self, group: &Replica) -> Option<u64> {
-        if group.has_cold_records() {
+        if group.has_cold_records() || group.is_rewriting() {
             return Some(0);
         }
         self.archiving.limits?;

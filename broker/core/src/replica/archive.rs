@@ -8,6 +8,7 @@ use crate::machine::metadata::state::ArchiveClaim;
 use crate::replica::Replica;
 use crate::storage::WriteOp;
 use raft::Storage as _;
+use std::ops::Range;
 
 /// What a replica remembers of the archive beside its replicated state.
 #[derive(Default)]
@@ -53,15 +54,23 @@ impl Replica {
             return None;
         }
 
-        let material = match full_index(state.segments.segments_in(claim.archive), limits) {
-            Some(segments) => Material::Index(segments.to_vec()),
-            None => self.due_batches(claim.archive, limits, now_ms, ops)?,
+        // An index would remove bounds at which a rewrite continues.
+        let index =
+            full_index(state.segments.segments_in(claim.archive), limits).map(<[_]>::to_vec);
+        self.advance_rewrite();
+        let material = match index.filter(|_| !self.is_rewriting()) {
+            Some(segments) => Material::Index(segments),
+            None => self.due_batches(claim.archive, limits, now_ms, ops).or_else(|| {
+                let offsets = self.next_rewrite(claim.archive, limits)?;
+                self.batches(offsets).map(Material::Replacement)
+            })?,
         };
 
         let (generation, term, counter) = (claim.generation, self.term(), self.last_index());
         let name = SegmentName { generation, term, counter, random: 0 };
         let bytes = match &material {
             Material::Index(_) => 0,
+            Material::Replacement(batches) => self.bytes_from(batches.offsets.start),
             Material::Batches { merged, batches } => {
                 let earlier = merged.map_or(0, |segment| segment.extent.bytes);
                 earlier + self.bytes_from(batches.offsets.start)
@@ -107,13 +116,12 @@ impl Replica {
         let state = self.machine().partition()?;
         let last = state.segments.segments_in(archive).last();
         let merged = last.filter(|last| last.level == 0 && last.extent.bytes < limits.merge_bytes);
-        let batches = Batches {
-            group: self.id,
-            log: self.log_source(),
-            offsets: start..end,
-            aborted: state.transactions.aborted().clone(),
-        };
-        Some(Material::Batches { merged: merged.copied(), batches })
+        Some(Material::Batches { merged: merged.copied(), batches: self.batches(start..end)? })
+    }
+
+    fn batches(&self, offsets: Range<u64>) -> Option<Batches> {
+        let aborted = self.machine().partition()?.transactions.aborted().clone();
+        Some(Batches { group: self.id, log: self.log_source(), offsets, aborted })
     }
 
     fn log_source(&self) -> LogSource {

@@ -14,6 +14,7 @@
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
 //! | `retention.rs`, `compaction.rs` | removal of old entries, and of superseded records |
 //! | `archive.rs` | the segments that are due, and the pieces of journals |
+//! | `rewrite.rs` | the replacement of segments after compaction |
 //! | `tiering.rs` | records that are only in the archive |
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
 //! | `succession.rs` | when a replica may be deleted for a new one on its broker |
@@ -45,6 +46,7 @@ pub mod quiescence;
 pub mod read_gate;
 pub mod restore;
 pub mod retention;
+mod rewrite;
 pub(crate) mod succession;
 pub mod tail;
 mod tiering;
@@ -67,6 +69,7 @@ use crate::replica::follower_reads::FollowerReads;
 use crate::replica::hand_back::HandBacks;
 use crate::replica::leader_state::{LeaderState, Waiters};
 use crate::replica::log::GroupLog;
+use crate::replica::rewrite::Rewrite;
 use crate::replica::tiering::Tiering;
 use crate::replica::timers::{AgeMarks, Election, LeaderHistory, Sleep, UnansweredCheckpoints};
 use crate::storage::{HardState, Store, StoreError, StoredGroup, WriteOp};
@@ -158,6 +161,7 @@ pub struct Replica {
     pub(crate) sets_append_time: bool,
     age_marks: AgeMarks,
     pub(crate) archive: ArchiveProgress,
+    pub(crate) rewrite: Option<Rewrite>,
     pub(crate) tiering: Tiering,
     pub(crate) sleep: Sleep,
 }
@@ -239,6 +243,7 @@ impl Replica {
             sets_append_time: false,
             age_marks: Default::default(),
             archive: ArchiveProgress::default(),
+            rewrite: None,
             tiering: Tiering::default(),
             sleep: Sleep::default(),
         };

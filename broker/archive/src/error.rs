@@ -1,6 +1,7 @@
 //! Why the archive cannot be read or written.
 
 use thiserror::Error;
+use weir_core::archive::segments::Extent;
 
 /// See the module.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
@@ -43,6 +44,14 @@ impl ArchiveError {
 
     pub(crate) fn missing(key: &str) -> Self {
         Self::Damaged { key: key.to_owned(), what: "is missing".to_owned() }
+    }
+
+    /// Names the records that damage affects.
+    pub(crate) fn with_offsets(mut self, extent: &Extent) -> Self {
+        if let Self::Damaged { what, .. } = &mut self {
+            *what = format!("{what} (offsets {} to {})", extent.start, extent.end - 1);
+        }
+        self
     }
 
     /// Returns true if a retry cannot help, because an object is damaged or missing.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use prost::Message;
 use std::ops::Range;
 use std::sync::Arc;
-use weir_core::archive::segments::{Extent, Segment};
+use weir_core::archive::segments::Segment;
 use weir_core::archive::uploads::ArchivedBatch;
 use weir_core::eraftpb::{Entry, EntryType};
 use weir_core::features::LEVEL_MAX;
@@ -117,7 +117,7 @@ impl Archive {
     ) -> Result<Footer, ArchiveError> {
         let range = segment.footer_position..segment.footer_position + segment.footer_bytes;
         let read = self.frame(&segment_key(group, segment.name), range).await;
-        read.map_err(|error| with_offsets(error, &segment.extent))
+        read.map_err(|error| error.with_offsets(&segment.extent))
     }
 
     /// Returns the `listed` segments and all below their indexes, except those that end at or before
@@ -165,22 +165,15 @@ impl Archive {
         };
         let key = segment_key(group, segment.name);
         let read = self.range(&key, first.position..last.range().end).await;
-        let mut frames = read.map_err(|error| with_offsets(error, &segment.extent))?;
+        let mut frames = read.map_err(|error| error.with_offsets(&segment.extent))?;
 
         let decode = |place: &BlockPlace| {
             let frame = frames.split_to(frames.len().min(place.extent.bytes as usize));
             let block = decode_frame::<Block>(&key, frame);
-            Ok(block.map_err(|error| with_offsets(error, &place.extent))?.into_batches().collect())
+            Ok(block.map_err(|error| error.with_offsets(&place.extent))?.into_batches().collect())
         };
         places.iter().map(decode).collect()
     }
-}
-
-fn with_offsets(mut error: ArchiveError, extent: &Extent) -> ArchiveError {
-    if let ArchiveError::Damaged { what, .. } = &mut error {
-        *what = format!("{what} (offsets {} to {})", extent.start, extent.end - 1);
-    }
-    error
 }
 
 /// Requests.

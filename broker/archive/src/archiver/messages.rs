@@ -12,7 +12,7 @@ use weir_core::ids::RaftGroupId;
 pub(super) struct Question {
     #[prost(uint64, tag = "1")]
     pub(super) from: u64,
-    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub(super) kind: Option<QuestionKind>,
 }
 
@@ -31,6 +31,9 @@ pub(super) enum QuestionKind {
     Evict(GroupOffsets),
     #[prost(bool, tag = "7")]
     CountCold(bool),
+    /// Asks a leader to replace the segments with these offsets.
+    #[prost(message, tag = "8")]
+    Replace(GroupOffsets),
 }
 
 #[derive(Clone, prost::Message)]

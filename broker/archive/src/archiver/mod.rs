@@ -35,6 +35,7 @@ use std::sync::Arc;
 use weir_core::archive::ArchiveLimits;
 use weir_core::archive::points::{CallId, ClosingId, PointLimits, Request};
 use weir_core::ids::BrokerId;
+use weir_core::node::Node;
 
 /// What an archiver does.
 #[derive(Clone, Debug)]
@@ -112,7 +113,11 @@ impl Archiver {
                 return Some(ReplyKind::Journaled(self.journal(order).await));
             }
             QuestionKind::Evict(offsets) => {
-                self.evict(offsets);
+                self.call_groups(offsets, Node::evict);
+                return Some(ReplyKind::Present(true));
+            }
+            QuestionKind::Replace(offsets) => {
+                self.call_groups(offsets, Node::replace_segments);
                 return Some(ReplyKind::Present(true));
             }
             QuestionKind::CountCold(_) => return self.count_cold().await.map(ReplyKind::Cold),

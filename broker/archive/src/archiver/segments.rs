@@ -11,6 +11,7 @@ use weir_core::archive::segments::{Archived, Segment, SegmentName};
 use weir_core::archive::uploads::{ArchivedBatch, Batches, Material, Upload};
 use weir_core::entry::Control;
 use weir_core::ids::RaftGroupId;
+use weir_core::node::Node;
 use weir_core::node::archive::ArchiveBytes;
 use weir_core::shards::FIRST_SHARD;
 use weir_core::storage::StoreError;
@@ -121,7 +122,7 @@ impl Archiver {
         self.settings.limits.object_bytes * 5 / 4
     }
 
-    /// A damaged segment stays as it is, and does not stop later ones.
+    /// A damaged segment does not stop later ones, and is replaced after them.
     async fn merged_batches(
         &self,
         group: RaftGroupId,
@@ -131,6 +132,9 @@ impl Archiver {
         match self.archive.batches(group, &segment).await {
             Err(error) if error.is_damage() => {
                 self.host.report(Event::Failed("merge a small segment", error));
+                let replace =
+                    move |node: &mut Node| node.replace_segments(group, segment.extent.end - 1);
+                self.host.call_shard(self.host.shards().of(group), Box::new(replace));
                 Ok(Vec::new())
             }
             read => read,

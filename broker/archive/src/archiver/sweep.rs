@@ -1,11 +1,12 @@
 //! The only deletions: those of objects that no recoverable point needs. A point records the new
 //! horizon before anything is deleted, and nothing is judged by its age or by the present state.
 
+use super::messages::QuestionKind;
 use super::{Archiver, Event};
 use crate::ArchiveError;
-use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_of};
+use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_key, segment_of};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use weir_core::archive::segments::SegmentName;
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
 
@@ -15,6 +16,9 @@ const SWEEP_MS_MAX: u64 = 86_400_000;
 const RETRY_DIVISOR: u64 = 100;
 /// Limit of a sweep's requests at one time.
 const REQUESTS_MAX: usize = 8;
+
+/// The sizes of the segments that the bucket has of one group.
+type Sizes = BTreeMap<SegmentName, u64>;
 
 impl Archiver {
     pub(super) async fn sweep(&self) {
@@ -109,54 +113,76 @@ impl Archiver {
         Ok(count)
     }
 
+    /// Also has the segments replaced that the horizon lists and the bucket lacks.
     async fn unlisted_segments(&self, horizon: &Point) -> Result<Vec<String>, ArchiveError> {
         let Some(record) = horizon.groups.get(&METADATA_GROUP.0) else { return Ok(Vec::new()) };
         let machine = self.archive.group(METADATA_GROUP, record).await?.machine;
         let Some(meta) = machine.metadata() else { return Ok(Vec::new()) };
 
-        let mut by_group: BTreeMap<RaftGroupId, Vec<(SegmentName, String)>> = BTreeMap::new();
-        for (key, _) in self.archive.list(SEGMENTS).await? {
+        let partitions = meta.groups.iter().filter(|(_, assignment)| assignment.topic != 0);
+        let mut found =
+            BTreeMap::from_iter(partitions.map(|(id, _)| (RaftGroupId(*id), Sizes::new())));
+        for (key, bytes) in self.archive.list(SEGMENTS).await? {
             if let Some((group, name)) = segment_of(&key) {
-                by_group.entry(group).or_default().push((name, key));
+                found.entry(group).or_default().insert(name, bytes);
             }
         }
 
-        let judge = |(group, mut found): (RaftGroupId, Vec<(SegmentName, String)>)| async move {
-            if !meta.is_deleted(group) {
-                let (last, listed) = self.listed_names(horizon, group).await?;
-                found.retain(|(name, _)| *name <= last && !listed.contains(name));
-            }
-            Ok(Vec::from_iter(found.into_iter().map(|(_, key)| key)))
+        let judge = |(group, found): (RaftGroupId, Sizes)| async move {
+            let verdict = match meta.is_deleted(group) {
+                true => Ok((found.into_keys().collect(), None)),
+                false => self.compare_segments(horizon, group, found).await,
+            };
+            (group, verdict)
         };
-        let mut verdicts = stream::iter(by_group).map(judge).buffer_unordered(REQUESTS_MAX);
+        let mut verdicts = stream::iter(found).map(judge).buffer_unordered(REQUESTS_MAX);
 
-        let mut unlisted = Vec::new();
-        while let Some(verdict) = verdicts.next().await {
+        let (mut unlisted, mut damaged) = (Vec::new(), BTreeMap::new());
+        while let Some((group, verdict)) = verdicts.next().await {
             match verdict {
-                Ok(keys) => unlisted.extend(keys),
-                Err(error @ ArchiveError::Damaged { .. }) => {
-                    self.host
-                        .report(Event::Failed("delete the old segments of a partition", error));
+                Ok((names, offset)) => {
+                    unlisted.extend(names.into_iter().map(|name| segment_key(group, name)));
+                    damaged.extend(offset.map(|offset| (group, offset)));
+                }
+                Err(error) if error.is_damage() => {
+                    self.host.report(Event::Failed("check the segments of a partition", error));
                 }
                 Err(error) => return Err(error),
             }
         }
+        self.tell_leaders(damaged, QuestionKind::Replace).await?;
         Ok(unlisted)
     }
 
-    /// Returns the last name that a partition has recorded at the horizon, and those that it lists.
-    async fn listed_names(
+    /// Returns the names that a partition can never list again, and the last offset of a listed
+    /// segment that is missing or has another size.
+    async fn compare_segments(
         &self,
         horizon: &Point,
         group: RaftGroupId,
-    ) -> Result<(SegmentName, BTreeSet<SegmentName>), ArchiveError> {
+        mut found: Sizes,
+    ) -> Result<(Vec<SegmentName>, Option<u64>), ArchiveError> {
         let Some(record) = horizon.groups.get(&group.0) else { return Ok(Default::default()) };
         let machine = self.archive.group(group, record).await?.machine;
         let state = machine.partition().filter(|state| state.segments.archive() == horizon.archive);
         let Some(state) = state else { return Ok(Default::default()) };
 
-        let listed =
-            self.archive.expand(group, state.segments.segments(), state.cut.offset).await?;
-        Ok((state.segments.last_name(), listed.iter().map(|segment| segment.name).collect()))
+        let mut damaged = None;
+        for segment in
+            self.archive.expand(group, state.segments.segments(), state.cut.offset).await?
+        {
+            if found.remove(&segment.name) != Some(segment.footer_position + segment.footer_bytes) {
+                let error = ArchiveError::damaged(
+                    &segment_key(group, segment.name),
+                    "it is missing, or has another size",
+                );
+                self.host
+                    .report(Event::Failed("find a segment", error.with_offsets(&segment.extent)));
+                damaged = Some(segment.extent.end - 1);
+            }
+        }
+
+        let last = state.segments.last_name();
+        Ok((found.into_keys().filter(|name| *name <= last).collect(), damaged))
     }
 }

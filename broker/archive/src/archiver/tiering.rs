@@ -37,8 +37,17 @@ impl Archiver {
             stretches.extend(self.host.in_shard(shard, |node| node.archived_stretches()).await?);
         }
 
+        self.tell_leaders(evictor.choose(stretches, excess), QuestionKind::Evict).await
+    }
+
+    /// Sends each leader the offsets of its groups. Nothing is repeated.
+    pub(super) async fn tell_leaders(
+        &self,
+        offsets: BTreeMap<RaftGroupId, u64>,
+        question: fn(GroupOffsets) -> QuestionKind,
+    ) -> Result<(), ArchiveError> {
         let mut by_leader = BTreeMap::<BrokerId, GroupOffsets>::new();
-        for (shard, chosen) in self.by_shard(evictor.choose(stretches, excess)) {
+        for (shard, chosen) in self.by_shard(offsets) {
             let with_leaders = move |node: &mut Node| {
                 Vec::from_iter(chosen.iter().filter_map(|at| Some((node.leader_of(at.0)?.1, *at))))
             };
@@ -47,18 +56,16 @@ impl Archiver {
             }
         }
 
-        let requests =
-            by_leader.into_iter().map(|(at, offsets)| self.ask(at, QuestionKind::Evict(offsets)));
+        let requests = by_leader.into_iter().map(|(at, offsets)| self.ask(at, question(offsets)));
         self.host.within(ROUND_MS, join_all(requests)).await;
         Ok(())
     }
 
-    pub(super) fn evict(&self, wanted: GroupOffsets) {
-        for (shard, offsets) in self.by_shard(wanted.into_pairs()) {
-            let evict = move |node: &mut Node| {
-                offsets.into_iter().for_each(|(id, end)| node.evict(id, end))
-            };
-            self.host.call_shard(shard, Box::new(evict));
+    pub(super) fn call_groups(&self, offsets: GroupOffsets, call: fn(&mut Node, RaftGroupId, u64)) {
+        for (shard, offsets) in self.by_shard(offsets.into_pairs()) {
+            let each =
+                move |node: &mut Node| offsets.into_iter().for_each(|(id, at)| call(node, id, at));
+            self.host.call_shard(shard, Box::new(each));
         }
     }
 

@@ -73,7 +73,7 @@ impl Batches {
     }
 
     /// Returns the next batches, which may wait for the disk. There are none at the end, and after
-    /// retention has overtaken the reads.
+    /// a cut has overtaken the reads.
     pub fn read(&mut self, bytes_max: usize) -> Result<Vec<ArchivedBatch>, StoreError> {
         let Range { start, end } = self.offsets;
         if start >= end {
@@ -81,11 +81,13 @@ impl Batches {
         }
 
         let LogSource { tail, store } = &self.log;
-        let mut batches = match tail.batches_for(Isolation::Uncommitted, start, bytes_max) {
-            Some(batches) => batches,
-            None => {
-                tail.read_stored(&**store, self.group, Isolation::Uncommitted, start, bytes_max)?
-            }
+        let read = tail.batches_for(Isolation::Uncommitted, start, bytes_max).map_or_else(
+            || tail.read_stored(&**store, self.group, Isolation::Uncommitted, start, bytes_max),
+            Ok,
+        );
+        let mut batches = match read {
+            Err(_) if start < tail.local_start() => Vec::new(),
+            read => read?,
         };
         batches.retain(|batch| batch.end_offset() <= end);
         if batches.first().is_none_or(|first| first.base_offset > start) {

@@ -73,6 +73,13 @@ impl Node {
         Some(upload)
     }
 
+    /// Uploads a partition that is led here again, because the segment with this offset is damaged.
+    pub fn replace_segments(&mut self, id: RaftGroupId, offset: u64) {
+        if let Some(group) = self.groups.get_mut(&id) {
+            group.replace_segments(offset);
+        }
+    }
+
     /// Adds up the partitions that are led here.
     pub fn archive_bytes(&self) -> ArchiveBytes {
         let archive = self.meta.archive().map_or(0, |claim| claim.archive);

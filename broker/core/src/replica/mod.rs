@@ -14,7 +14,7 @@
 //! | `log.rs`, `tail.rs` | the log, and its recent entries in memory |
 //! | `retention.rs`, `compaction.rs` | removal of old entries, and of superseded records |
 //! | `archive.rs` | the segments that are due, and the pieces of journals |
-//! | `rewrite.rs` | the replacement of segments after compaction |
+//! | `rewrite.rs` | the replacement of segments after compaction or damage |
 //! | `tiering.rs` | records that are only in the archive |
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
 //! | `succession.rs` | when a replica may be deleted for a new one on its broker |

@@ -1,4 +1,5 @@
-//! Replaces the segments of a compacted partition by its compacted log, the oldest first.
+//! Replaces a partition's segments by its log, the oldest first: after compaction, and if one of
+//! them is damaged.
 //!
 //! A tombstone leaves the log only after it was announced, and by then the records that it deletes
 //! have left. No tombstone is announced during a rewrite, so a new segment lacks one only if all
@@ -33,6 +34,33 @@ impl Replica {
         self.rewrite.as_ref().filter(|rewrite| rewrite.office == (archive, self.term()))
     }
 
+    /// Begins to replace all segments whose records are local, if one of them has this offset.
+    pub(crate) fn replace_segments(&mut self, offset: u64) {
+        let rewrite = self.new_rewrite().filter(|rewrite| rewrite.offsets.contains(&offset));
+        if rewrite.is_some() && self.serves() {
+            self.rewrite = rewrite;
+        }
+    }
+
+    fn new_rewrite(&self) -> Option<Rewrite> {
+        let segments = &self.machine().partition()?.segments;
+        Some(Rewrite {
+            office: (segments.archive(), self.term()),
+            cleaned_offset: self.cleaned_offset(),
+            offsets: self.first_local_bound()?..segments.end(),
+            planned: 0,
+        })
+    }
+
+    /// The first offset at which a segment may begin, and from which the records are local here.
+    fn first_local_bound(&self) -> Option<u64> {
+        let state = self.machine().partition()?;
+        let ends = state.segments.segments().iter().map(|segment| segment.extent.end);
+        let local_start = self.log().tail().local_start();
+        let mut bounds = std::iter::once(state.cut.offset).chain(ends);
+        Some(bounds.find(|bound| *bound >= local_start).unwrap_or(local_start))
+    }
+
     /// Notes whether the segment that was planned last is listed.
     pub(super) fn advance_rewrite(&mut self) -> Option<()> {
         let mut rewrite = self.current_rewrite()?.clone();
@@ -41,7 +69,7 @@ impl Replica {
             |at: &&Segment| (at.name.term, at.name.counter) == (self.term(), rewrite.planned);
         let done = state.segments.segments().iter().find(is_planned).map_or(0, |at| at.extent.end);
 
-        rewrite.offsets.start = rewrite.offsets.start.max(done).max(state.cut.offset);
+        rewrite.offsets.start = rewrite.offsets.start.max(done).max(self.first_local_bound()?);
         rewrite.planned = 0;
         self.rewrite = Some(rewrite);
         Some(())
@@ -53,17 +81,12 @@ impl Replica {
         archive: u64,
         limits: &ArchiveLimits,
     ) -> Option<Range<u64>> {
-        let state = self.machine().partition().filter(|state| !state.has_cold_records())?;
+        let state = self.machine().partition()?;
         let listed = state.segments.segments_in(archive);
         let mut rewrite = match self.current_rewrite().filter(|rewrite| !rewrite.offsets.is_empty())
         {
             Some(rewrite) => rewrite.clone(),
-            None if self.has_stale_segments(listed, limits) => Rewrite {
-                office: (archive, self.term()),
-                cleaned_offset: self.cleaned_offset(),
-                offsets: state.cut.offset..state.segments.end(),
-                planned: 0,
-            },
+            None if self.has_stale_segments(listed, limits) => self.new_rewrite()?,
             None => return None,
         };
 
@@ -85,7 +108,9 @@ impl Replica {
     fn has_stale_segments(&self, listed: &[Segment], limits: &ArchiveLimits) -> bool {
         let is_cleaner =
             self.cleaned_offset() > self.current_rewrite().map_or(0, |last| last.cleaned_offset);
-        let Some(last) = listed.last().filter(|_| is_cleaner) else { return false };
+        let Some(last) = listed.last().filter(|_| is_cleaner && !self.has_cold_records()) else {
+            return false;
+        };
 
         let local = self.kept_bytes().saturating_sub(self.bytes_from(last.extent.end));
         let archived: u64 = listed.iter().map(|segment| segment.extent.bytes).sum();

@@ -89,7 +89,8 @@ impl Archiver {
             return Ok(Some(*archive));
         }
         Err(ArchiveError::Unsuitable(format!(
-            "some records are only in {url}; return to that url, or copy all its objects to this one"
+            "some records are only in {url}; return to that url, or copy all its objects to this \
+             one, the one named archive last"
         )))
     }
 

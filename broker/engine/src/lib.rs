@@ -39,6 +39,7 @@ pub use facade::tasks::tasks;
 pub use inbox::{Inbox, Inboxes, closed as inbox_closed};
 pub use metrics::status::PartitionStatus;
 pub use publish::TopicRoute;
+pub use read::cold;
 pub use retry::retry_until;
 pub use runtime::archive::{ArchivePoint, ArchiveState, ArchiveStatus};
 pub use runtime::readiness::is_ready_and_led;

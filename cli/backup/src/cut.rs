@@ -80,9 +80,15 @@ pub(crate) struct KafkaEnds {
     steps: BTreeMap<(u64, u64), Step>,
     next_page: u64,
     next_offset: u64,
+    cold_end: u64,
 }
 
 impl KafkaEnds {
+    /// Returns true if a batch is only in the archive, so that the end of its transaction is unknown.
+    pub(crate) fn is_cold(&self, offset: u64) -> bool {
+        offset < self.cold_end
+    }
+
     /// Returns the step that ends the batch of a producer, unless a further page is needed. Offsets
     /// must rise from call to call.
     pub(crate) fn find(&self, producer: u64, offset: u64) -> Option<Step> {
@@ -97,6 +103,11 @@ impl KafkaEnds {
 
     /// Adds the page that was requested for the batch at `offset`.
     pub(crate) fn add(&mut self, offset: u64, page: v1::ReadTransactionEndsResponse) {
+        if page.cold_end > 0 {
+            *self = Self { cold_end: page.cold_end, ..Self::default() };
+            return;
+        }
+
         self.steps.retain(|(_, end), _| *end > offset);
         for v1::TransactionEnd { offset, producer_id, coordinator, step, decided_ms } in page.ends {
             // A second end at one offset has no batches here.
@@ -308,6 +319,7 @@ mod tests {
             ends: (from..next).filter_map(end).collect(),
             next_page: next as u64,
             next_offset: offset_of(log, next),
+            cold_end: 0,
         }
     }
 

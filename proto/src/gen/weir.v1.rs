@@ -14544,6 +14544,10 @@ pub struct ReadTransactionEndsResponse {
     /// Offset up to which the log was read.
     #[prost(uint64, tag = "3")]
     pub next_offset: u64,
+    /// If it is set, the page is empty: the batches before this offset are only in the archive, which
+    /// does not have the ends of their transactions.
+    #[prost(uint64, tag = "4")]
+    pub cold_end: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactionEnd {

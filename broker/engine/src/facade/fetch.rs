@@ -157,6 +157,7 @@ impl Broker {
             self.open_replica(session, &from.topic, from.topic_id, from.partition).await?;
         role.check_offset(&self.engine, &mut partition, from.offset).await?;
         role.wait_for_records(&mut partition, from.offset, wait).await;
+        partition.preload(from.offset).await?;
 
         let quotas = &self.engine.quotas;
         let principal = &session.principal;
@@ -240,7 +241,7 @@ impl Broker {
         let (high_watermark, held_back) = partition.tail.ends();
         let found = match time_ms {
             None => high_watermark,
-            Some(time) => partition.offset_at(time)?,
+            Some(time) => partition.offset_at(time).await?,
         };
         Ok(Offsets {
             topic_id,

@@ -206,6 +206,17 @@ impl OpenLog<'_> {
         self.partition.tail.bytes_from(self.partition.isolation, offset, bytes_max)
     }
 
+    /// Returns true if the record at `offset` must be read from the archive.
+    pub fn is_cold(&self, offset: u64) -> bool {
+        self.partition.is_cold(offset)
+    }
+
+    /// Waits until a read at `offset` is unlikely to wait for the archive. The request continues if
+    /// the caller gives up.
+    pub async fn preload(&self, offset: u64) -> Result<(), Error> {
+        self.partition.preload(offset).await
+    }
+
     /// Reads batches of at most `bytes_max`, or one that is larger. The first one may begin before
     /// `offset`. Batches that are compressed again may exceed the limit together. Call
     /// [`Self::count_delivered`] for those that are sent.
@@ -264,12 +275,12 @@ impl OpenLog<'_> {
             // A reader of a follower can be ahead of the high watermark, and has not diverged.
             return Ok(self.partition.tail.end_offset());
         }
-        Ok(search::end_of_term(&self.partition.uncommitted(), term).await?)
+        search::end_of_term(&self.partition.uncommitted(), term).await
     }
 
     /// Finds the first record whose own timestamp is at least `timestamp_ms`. Without a timestamp,
     /// it finds the first record with the largest one.
     pub async fn find_timestamp(&self, timestamp_ms: Option<i64>) -> Result<Option<Timed>, Error> {
-        Ok(search::timestamp(&self.partition, &self.engine.unpacker, timestamp_ms).await?)
+        search::timestamp(&self.partition, &self.engine.unpacker, timestamp_ms).await
     }
 }

@@ -48,4 +48,4 @@ pub(crate) mod tasks;
 mod wait;
 mod zones;
 
-pub use admin::backup::{SavedPart, SavedPosition};
+pub use admin::backup::{EndsPage, SavedPart, SavedPosition};

@@ -80,7 +80,7 @@ impl Role {
         }
         let batches = partition.read_records(offset, bytes_max).await;
         if self == Self::Leader {
-            return Ok(batches?);
+            return batches;
         }
 
         // A checkpoint may have replaced the log and its aborted ranges meanwhile.

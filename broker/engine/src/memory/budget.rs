@@ -152,7 +152,7 @@ pools! {
     /// Segments and journals on their way to the archive.
     uploads: 20, 64, InOrder;
     /// The cache of blocks that are read from the archive.
-    cold_reads: 8, 32, InOrder;
+    cold_reads: 8, 32, External;
     /// Recent entries of all logs.
     tails: 16, 32, External;
     /// Records of memory topics and temporary queues.

@@ -69,8 +69,7 @@ impl Engine {
     /// Returns `None` if no committed record can be read there.
     pub(crate) async fn append_time_ms(&self, group: RaftGroupId, offset: u64) -> Option<u64> {
         let partition = self.view.partition(group).filter(|p| offset < p.tail.high_watermark())?;
-        let batches = partition.read_uncounted(offset.max(partition.tail.start_offset()), 1).await;
-        batches.ok().and_then(|b| b.first().map(|b| b.append_time_ms))
+        partition.append_time_ms(offset).await
     }
 
     /// Lists the consumer groups that this broker coordinates.

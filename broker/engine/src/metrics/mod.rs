@@ -467,7 +467,7 @@ mod tests {
             rolled_back: 0,
             asleep: 0,
             high_watermarks: Default::default(),
-            read_bytes: [0; 2],
+            read_bytes: [0; 3],
             topics_max: 1_000,
         }
     }

@@ -110,7 +110,7 @@ pub(crate) struct BrokerStatus {
     /// High watermarks of its replicas, by Raft group.
     pub high_watermarks: HashMap<u64, u64>,
     /// Bytes of batches that were read since its start, from memory and from the store.
-    pub read_bytes: [u64; 2],
+    pub read_bytes: [u64; 3],
     /// Limit of the topics with series of their own.
     pub topics_max: usize,
 }

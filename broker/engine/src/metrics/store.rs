@@ -17,8 +17,8 @@ table! {
         pub moved_bytes: IntCounter = "weir_store_moved_bytes_total",
         /// Time for which RocksDB has delayed or stopped writes
         stall_seconds: Counter = "weir_store_stall_seconds_total",
-        /// Bytes of batches read for consumers: from memory, or from the store (disk), which the
-        /// page cache may serve
+        /// Bytes of batches read for consumers: from memory, from the archive, or from the store
+        /// (disk), which the page cache may serve
         read_bytes: IntCounterVec = "weir_log_read_bytes_total" ["source"] with SOURCES,
         /// Bytes of entries read from the store for replicas that are behind
         pub(crate) catch_up_bytes: IntCounter = "weir_catch_up_bytes_total",
@@ -35,7 +35,7 @@ table! {
     }
 }
 
-const SOURCES: [&str; 2] = ["memory", "disk"];
+const SOURCES: [&str; 3] = ["memory", "disk", "archive"];
 
 impl StoreMetrics {
     /// Sets the time of all stalls since the start. Only one task may call this.
@@ -43,8 +43,8 @@ impl StoreMetrics {
         self.stall_seconds.inc_by((total.as_secs_f64() - self.stall_seconds.get()).max(0.0));
     }
 
-    /// Sets the bytes that were read since the start, from memory and from the store.
-    pub(super) fn set_read_bytes(&self, totals: [u64; 2]) {
+    /// Sets the bytes that were read since the start, from memory, the store and the archive.
+    pub(super) fn set_read_bytes(&self, totals: [u64; 3]) {
         for (source, total) in SOURCES.into_iter().zip(totals) {
             let counter = self.read_bytes.with_label_values(&[source]);
             counter.inc_by(total.saturating_sub(counter.get()));

@@ -18,7 +18,6 @@ use tokio::sync::{OwnedMutexGuard, Semaphore};
 use tokio::time::Instant;
 use weir_core::ids::RaftGroupId;
 use weir_core::replica::tail::LogBatch;
-use weir_core::storage::StoreError;
 use weir_records::Keyed;
 
 /// Time without a lookup after which an index gives way to another one.
@@ -104,7 +103,7 @@ impl KeyIndexes {
         unpacker: &Unpacker,
         key: &[u8],
         charge: &(dyn Fn(usize) + Sync),
-    ) -> Result<Option<u64>, StoreError> {
+    ) -> Result<Option<u64>, Error> {
         let mut index = self.of(log.group).lock_owned().await;
         let hash = self.hasher.hash_one(key);
         index.used = Some(Instant::now());
@@ -270,7 +269,7 @@ async fn read_kept(
     log: &PartitionReader,
     offset: u64,
     bytes_max: usize,
-) -> Result<Vec<LogBatch>, StoreError> {
+) -> Result<Vec<LogBatch>, Error> {
     loop {
         let from = offset.max(log.tail.start_offset());
         let batches = log.read(from, bytes_max).await;

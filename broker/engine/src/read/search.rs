@@ -3,11 +3,14 @@
 //! order. A search reads the largest timestamp of each batch from the index of offsets, up to its
 //! answer, and keeps the largest of each [`Span`]. Later searches there read one span and one batch.
 //! A stored header may leave its largest timestamp unset; the records of that batch are read instead.
+//! For cold records, the extents of the archive's blocks take the place of the spans.
 
+use crate::error::Error;
 use crate::memory::unpack::Unpacker;
 use crate::runtime::blocking::run_blocking;
 use crate::runtime::view::{PartitionReader, Span};
 use std::collections::VecDeque;
+use weir_core::archive::segments::Extent;
 use weir_core::batch::max_timestamp_ms;
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::{BatchTime, StoreError};
@@ -39,14 +42,24 @@ pub struct Timed {
 pub(crate) async fn batch_at(
     log: &PartitionReader,
     offset: u64,
-) -> Result<Option<LogBatch>, StoreError> {
+) -> Result<Option<LogBatch>, Error> {
     Ok(log.read(offset, 0).await?.into_iter().next())
 }
 
 /// Returns the offset of the first batch of a later term, or the high watermark.
-pub(crate) async fn end_of_term(log: &PartitionReader, term: u64) -> Result<u64, StoreError> {
+pub(crate) async fn end_of_term(log: &PartitionReader, term: u64) -> Result<u64, Error> {
     let mut low = log.tail.start_offset();
     let mut high = log.tail.high_watermark();
+    if log.is_cold(low) {
+        let warm_start = log.warm_start();
+        let is_later = |extent: &Extent| extent.last_term > term;
+        match Box::pin(log.find_cold_block(low, &is_later)).await? {
+            Some(block) => (low, high) = (low.max(block.start), high.min(block.end)),
+            None if log.is_cold(low) => low = warm_start,
+            None => {}
+        }
+    }
+
     // Most readers ask for the term before the current one, so the search begins at the end.
     let mut step = 1u64;
     while low < high {
@@ -65,7 +78,7 @@ async fn batch_times(
     log: &PartitionReader,
     unpacker: &Unpacker,
     offset: u64,
-) -> Result<Vec<BatchTime>, StoreError> {
+) -> Result<Vec<BatchTime>, Error> {
     let mut times = declared_times(log, offset).await?;
     let mut ahead = VecDeque::<LogBatch>::new();
     for time in times.iter_mut().filter(|time| time.max_timestamp_ms == UNSET) {
@@ -84,10 +97,10 @@ async fn batch_times(
     Ok(times)
 }
 
-async fn declared_times(log: &PartitionReader, offset: u64) -> Result<Vec<BatchTime>, StoreError> {
+async fn declared_times(log: &PartitionReader, offset: u64) -> Result<Vec<BatchTime>, Error> {
     let log = log.clone();
     let read = move || log.tail.batch_times(&*log.store, log.group, offset, SPAN_BATCHES);
-    run_blocking(read).await.map_err(|error| StoreError::Io(error.to_string()))?
+    Ok(run_blocking(read).await.map_err(|error| StoreError::Io(error.to_string()))??)
 }
 
 fn span_of(start: u64, times: &[BatchTime]) -> Option<Span> {
@@ -102,9 +115,9 @@ async fn spans(
     unpacker: &Unpacker,
     after: u64,
     wanted: Option<i64>,
-) -> Result<Vec<Span>, StoreError> {
+) -> Result<Vec<Span>, Error> {
     let mut kept = log.spans.lock().await;
-    let start = log.tail.start_offset();
+    let start = log.warm_start();
     kept.retain(|span| span.offsets.end > start);
     if let Some(first) = kept.first_mut().filter(|span| span.offsets.start < start) {
         let mut times = batch_times(log, unpacker, start).await?;
@@ -137,15 +150,115 @@ pub(crate) async fn timestamp(
     log: &PartitionReader,
     unpacker: &Unpacker,
     wanted: Option<i64>,
-) -> Result<Option<Timed>, StoreError> {
+) -> Result<Option<Timed>, Error> {
+    // As in Kafka, the largest timestamp may be that of an aborted record.
+    let all = log.uncommitted();
+    let searched = if wanted.is_some() { log } else { &all };
+    loop {
+        let warm_start = log.warm_start();
+        let least = match wanted {
+            Some(wanted) => Some(wanted),
+            None => largest_timestamp(&all, unpacker).await?,
+        };
+        let end = log.tail.visible_end(log.isolation);
+        let Some(least) = least else { return Ok(None) };
+
+        let mut found = Box::pin(first_cold(searched, unpacker, least)).await?;
+        if found.is_none() {
+            found = first_warm(searched, unpacker, least, end).await?;
+            if log.is_cold(warm_start) {
+                continue; // the record may have left the disk meanwhile
+            }
+        }
+        return Ok(found.filter(|found| found.offset < end));
+    }
+}
+
+async fn largest_timestamp(
+    log: &PartitionReader,
+    unpacker: &Unpacker,
+) -> Result<Option<i64>, Error> {
+    let spans = spans(log, unpacker, 0, None).await?;
+    let warm = spans.iter().map(|span| span.max_timestamp_ms).max();
+    let Some((start, segments)) = log.tail.cold_at(0) else { return Ok(warm) };
+
+    // The first segment may begin with deleted records.
+    let whole = segments.segments().iter().filter(|segment| segment.extent.start >= start);
+    let mut largest = whole.map(|segment| segment.extent.max_timestamp_ms).chain(warm).max();
+
+    let mut from = start;
+    loop {
+        let least = largest.map_or(i64::MIN, |largest| largest.saturating_add(1));
+        let Some(batches) = cold_candidates(log, &mut from, least).await? else { break };
+        for batch in batches {
+            let decoded = unpacker.decode(&batch.data).await;
+            let timestamps = decoded.records.iter().flatten().map(|record| record.timestamp_ms);
+            largest = largest.max(timestamps.max());
+        }
+    }
+    Ok(largest)
+}
+
+/// Returns the batches that may have a timestamp from `least` on, of the next cold block that has
+/// any, and moves `from` behind that block.
+async fn cold_candidates(
+    log: &PartitionReader,
+    from: &mut u64,
+    least: i64,
+) -> Result<Option<Vec<LogBatch>>, Error> {
+    let may_match = |extent: &Extent| extent.max_timestamp_ms >= least || extent.has_undated;
+    let Some(block) = log.find_cold_block(*from, &may_match).await? else { return Ok(None) };
+    let read = log.read_cold(block.start.max(*from), usize::MAX).await?;
+    let Some(mut batches) = read else { return Ok(None) };
+
+    *from = batches.last().map_or(block.end, LogBatch::end_offset);
+    batches.retain(|batch| {
+        let declared = max_timestamp_ms(&batch.data);
+        (declared >= least || declared == UNSET) && !weir_records::is_emptied(&batch.data)
+    });
+    Ok(Some(batches))
+}
+
+/// Finds the first cold record whose timestamp is at least `wanted`.
+async fn first_cold(
+    log: &PartitionReader,
+    unpacker: &Unpacker,
+    wanted: i64,
+) -> Result<Option<Timed>, Error> {
+    let mut from = 0;
+    let mut misses = 0;
+    while let Some(batches) = cold_candidates(log, &mut from, wanted).await? {
+        for batch in batches {
+            let timestamp_ms = max_timestamp_ms(&batch.data);
+            if timestamp_ms != UNSET && misses == MISSES_MAX {
+                return Ok(Some(Timed {
+                    offset: batch.base_offset,
+                    timestamp_ms,
+                    term: batch.term,
+                }));
+            }
+
+            misses += usize::from(timestamp_ms != UNSET);
+            let found = first_in(batch, unpacker, log.tail.start_offset(), wanted).await;
+            if found.is_some() {
+                return Ok(found);
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Finds the first record on the disk whose timestamp is at least `wanted`, unless it lies far
+/// beyond `end`.
+async fn first_warm(
+    log: &PartitionReader,
+    unpacker: &Unpacker,
+    wanted: i64,
+    end: u64,
+) -> Result<Option<Timed>, Error> {
     // All readers share the spans.
     let all = log.uncommitted();
-    let mut unsearched = VecDeque::from(spans(&all, unpacker, 0, wanted).await?);
-    let end = log.tail.visible_end(log.isolation);
-    // As in Kafka, the largest timestamp may be that of an aborted record.
-    let log = if wanted.is_some() { log } else { &all };
-    let largest = unsearched.iter().map(|span| span.max_timestamp_ms).max();
-    let Some(wanted) = wanted.or(largest) else { return Ok(None) };
+    let mut unsearched = VecDeque::new();
     let mut misses = 0;
     let mut searched = 0;
     while searched < end {
@@ -172,7 +285,7 @@ pub(crate) async fn timestamp(
             misses += 1;
             let found = first_in(batch, unpacker, log.tail.start_offset(), wanted).await;
             if found.is_some() {
-                return Ok(found.filter(|found| found.offset < end));
+                return Ok(found);
             }
         }
     }

@@ -6,11 +6,12 @@ use super::clock::Clock;
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::WINDOW_BYTES;
 use crate::memory::{Pool, Rule};
+use crate::read::cold::ColdStore;
 use crate::read::emptied::EmptiedRuns;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -62,19 +63,22 @@ pub struct PartitionReader {
     pub(crate) spans: Spans,
     emptied: Arc<EmptiedRuns>,
     pub(crate) store: Arc<dyn Store>,
+    pub(crate) shared: Arc<Shared>,
+}
+
+/// What the readers of all partitions share.
+pub(crate) struct Shared {
+    pub(crate) cold: OnceLock<Box<dyn ColdStore>>,
     report_damage: ReportDamage,
-    read_bytes: Arc<ReadBytes>,
+    /// bytes of the batches that they have read, by [`Source`]
+    read_bytes: [AtomicU64; 3],
 }
 
-/// Bytes of the batches that all readers have read.
-#[derive(Default)]
-struct ReadBytes {
-    memory: AtomicU64,
-    store: AtomicU64,
-}
-
-fn count(total: &AtomicU64, batches: &[LogBatch]) {
-    total.fetch_add(batches.iter().map(|batch| batch.data.len() as u64).sum(), Ordering::Relaxed);
+#[derive(Clone, Copy)]
+enum Source {
+    Memory,
+    Store,
+    Archive,
 }
 
 /// Consecutive committed batches, and their largest record timestamp.
@@ -98,51 +102,76 @@ impl PartitionReader {
         Self { isolation: Isolation::Uncommitted, ..self.clone() }
     }
 
-    /// Reads committed batches from `offset` on: recent ones from memory, others from the store.
-    pub async fn read(&self, offset: u64, bytes_max: usize) -> Result<Vec<LogBatch>, StoreError> {
-        if let Some(batches) = self.tail.batches_for(self.isolation, offset, bytes_max) {
-            count(&self.read_bytes.memory, &batches);
-            self.tail.count_read(&batches);
-            return Ok(batches);
-        }
-        let batches = self.read_stored(offset, bytes_max).await?;
-        count(&self.read_bytes.store, &batches);
+    /// Reads committed batches from `offset` on: recent ones from memory, others from the store or
+    /// the archive.
+    pub async fn read(&self, offset: u64, bytes_max: usize) -> Result<Vec<LogBatch>, Error> {
+        let (batches, source) = match self.read_recent(offset, bytes_max) {
+            Some(batches) => (batches, Source::Memory),
+            None => self.read_older(offset, bytes_max).await?,
+        };
+
+        let bytes = batches.iter().map(|batch| batch.data.len() as u64).sum();
+        self.shared.read_bytes[source as usize].fetch_add(bytes, Ordering::Relaxed);
         self.tail.count_read(&batches);
         Ok(batches)
     }
 
-    /// As [`Self::read`], for measurements, whose reads the metrics leave out.
-    pub(crate) async fn read_uncounted(
-        &self,
-        offset: u64,
-        bytes_max: usize,
-    ) -> Result<Vec<LogBatch>, StoreError> {
-        match self.tail.batches_for(self.isolation, offset, bytes_max) {
-            Some(batches) => Ok(batches),
-            None => self.read_stored(offset, bytes_max).await,
+    /// Returns the append time of the first kept record from `offset` on, for measurements. It
+    /// does not count as a read, and is an estimate for a cold record.
+    pub(crate) async fn append_time_ms(&self, offset: u64) -> Option<u64> {
+        let offset = offset.max(self.tail.start_offset());
+        if let Some(time_ms) = self.cold_time_ms(offset) {
+            return Some(time_ms);
         }
+
+        let batches = match self.read_recent(offset, 1) {
+            Some(batches) => batches,
+            None => self.read_older(offset, 1).await.ok()?.0,
+        };
+        batches.first().map(|batch| batch.append_time_ms)
+    }
+
+    /// A local cut forgets the aborted ranges before it, so it voids a read that it overtakes.
+    fn read_recent(&self, offset: u64, bytes_max: usize) -> Option<Vec<LogBatch>> {
+        self.tail.batches_for(self.isolation, offset, bytes_max).filter(|_| !self.is_cold(offset))
     }
 
     /// Waits for the repair of a damaged entry, so that clients do not notice it.
-    async fn read_stored(
+    async fn read_older(
         &self,
         offset: u64,
         bytes_max: usize,
-    ) -> Result<Vec<LogBatch>, StoreError> {
+    ) -> Result<(Vec<LogBatch>, Source), Error> {
         let mut pauses = REPAIR_PAUSES_MS.iter();
         loop {
-            match (self.read_stored_once(offset, bytes_max).await, pauses.next()) {
+            if self.is_cold(offset)
+                && let Some(batches) = Box::pin(self.read_cold(offset, bytes_max)).await?
+            {
+                return Ok((batches, Source::Archive));
+            }
+
+            let read = self.read_stored(offset, bytes_max).await;
+            if self.is_cold(offset) {
+                continue; // a local cut has overtaken the read
+            }
+            if let Err(error) = &read
+                && error.is_damage()
+            {
+                (self.shared.report_damage)(self.group, error.clone());
+            }
+
+            match (read, pauses.next()) {
                 (Err(StoreError::Damaged { index, .. }), Some(ms))
                     if self.tail.expects_repair(index) =>
                 {
                     Box::pin(tokio::time::sleep(Duration::from_millis(*ms))).await;
                 }
-                (read, _) => return read,
+                (read, _) => return Ok((read?, Source::Store)),
             }
         }
     }
 
-    async fn read_stored_once(
+    async fn read_stored(
         &self,
         offset: u64,
         bytes_max: usize,
@@ -151,14 +180,7 @@ impl PartitionReader {
         let read = run_blocking(move || {
             this.tail.read_stored(&*this.store, this.group, this.isolation, offset, bytes_max)
         });
-        let read = read.await;
-        let read = read.map_err(|e| StoreError::Io(e.to_string()))?;
-        if let Err(error) = &read
-            && error.is_damage()
-        {
-            (self.report_damage)(self.group, error.clone());
-        }
-        read
+        read.await.map_err(|e| StoreError::Io(e.to_string()))?
     }
 
     /// As [`Self::read`], for clients, some of which move on only if they receive a record at or
@@ -168,7 +190,7 @@ impl PartitionReader {
         &self,
         offset: u64,
         bytes_max: usize,
-    ) -> Result<Vec<LogBatch>, StoreError> {
+    ) -> Result<Vec<LogBatch>, Error> {
         let mut batches = self.read(offset, bytes_max).await?;
         if batches.iter().any(|batch| is_compacted(&batch.data)) {
             batches = Box::pin(self.skip_emptied(batches, bytes_max)).await?;
@@ -190,7 +212,7 @@ impl PartitionReader {
         &self,
         mut batches: Vec<LogBatch>,
         bytes_max: usize,
-    ) -> Result<Vec<LogBatch>, StoreError> {
+    ) -> Result<Vec<LogBatch>, Error> {
         let start = batches.first().map_or(0, |batch| batch.base_offset);
         for reads in 0.. {
             let last = batches.pop_if(|batch| is_emptied(&batch.data));
@@ -213,15 +235,6 @@ impl PartitionReader {
         };
         batches.truncate(batches.iter().take_while(fits).count().max(1));
         Ok(batches)
-    }
-
-    /// Offset of the first kept record appended at or after `time_ms`, or the stable offset.
-    pub fn offset_at(&self, time_ms: u64) -> Result<u64, StoreError> {
-        let end = self.tail.stable_offset();
-        let found = self.tail.offset_at(&*self.store, self.group, time_ms)?;
-        // deleted records stay in the store until a checkpoint passes them
-        let start = self.tail.start_offset();
-        Ok(found.map_or(end, |offset| offset.max(start).min(end)))
     }
 }
 
@@ -275,8 +288,7 @@ pub struct BrokerView {
     pub(crate) term_max: AtomicU64,
     partitions: RwLock<HashMap<RaftGroupId, Slot>>,
     store: Arc<dyn Store>,
-    report_damage: ReportDamage,
-    read_bytes: Arc<ReadBytes>,
+    shared: Arc<Shared>,
     clock: Clock,
 }
 
@@ -315,8 +327,11 @@ impl BrokerView {
             term_max: AtomicU64::new(0),
             partitions: RwLock::default(),
             store,
-            report_damage,
-            read_bytes: Arc::default(),
+            shared: Arc::new(Shared {
+                cold: OnceLock::new(),
+                report_damage,
+                read_bytes: Default::default(),
+            }),
             clock,
         }
     }
@@ -457,8 +472,7 @@ impl BrokerView {
             spans: slot.spans.clone(),
             emptied: slot.emptied.clone(),
             store: slot.store.clone(),
-            report_damage: self.report_damage.clone(),
-            read_bytes: self.read_bytes.clone(),
+            shared: self.shared.clone(),
         })
     }
 
@@ -467,9 +481,14 @@ impl BrokerView {
         self.partitions.read().iter().map(|(id, slot)| (*id, slot.tail.clone())).collect()
     }
 
-    /// Bytes of batches that were read since the start, from memory and from the store.
-    pub(crate) fn read_bytes(&self) -> [u64; 2] {
-        [&self.read_bytes.memory, &self.read_bytes.store].map(|total| total.load(Ordering::Relaxed))
+    /// Bytes of batches that were read since the start, from memory, the store and the archive.
+    pub(crate) fn read_bytes(&self) -> [u64; 3] {
+        self.shared.read_bytes.each_ref().map(|total| total.load(Ordering::Relaxed))
+    }
+
+    /// Lets readers read cold records. Only the first call has an effect.
+    pub fn set_cold_store(&self, store: Box<dyn ColdStore>) {
+        let _ = self.shared.cold.set(store);
     }
 
     /// The window of a partition; see `admission.rs`. Without a replica here it is a new one,

@@ -9,6 +9,7 @@
 mod acks;
 mod acquisitions;
 mod choice;
+mod cold_load;
 mod command;
 mod consumers;
 mod dead_letters;
@@ -291,7 +292,7 @@ impl Dispatcher {
                     self.unreadable.ended(&self.scope, &mut self.acks, moved);
                     self.write_acks();
                 }
-                () = self.ahead.receive_permit() => {}
+                () = self.ahead.receive(&partition) => {}
                 () = self.consumers.wake().notified() => self.consumers.resume(&mut self.delivery),
                 command = commands.recv() => {
                     let Some(command) = command else { return Ok(()) };
@@ -818,7 +819,8 @@ impl Dispatcher {
         let is_drained = outgoing > 0
             && (!self.selectors.is_empty()
                 || self.delivery.next() < at.tail.stable_offset() && self.delivery.wants() > 0);
-        Ok(((more || scans || reads_on || is_drained) && !self.ahead.awaits_permit(), outgoing))
+        let is_waiting = self.ahead.awaits_permit() || self.ahead.awaits_archive();
+        Ok(((more || scans || reads_on || is_drained) && !is_waiting, outgoing))
     }
 
     /// Answers the oldest acquisitions for one turn.
@@ -852,7 +854,7 @@ impl Dispatcher {
         } else {
             Vec::new()
         };
-        let count = grants.len();
+        let mut count = grants.len();
         if let Some(last) = grants.last() {
             self.ahead.set_delivered(last.offset);
             let mut each: BTreeMap<ConsumerId, Vec<Grant>> = BTreeMap::new();
@@ -861,23 +863,27 @@ impl Dispatcher {
                 each.entry(grant.consumer).or_default().push(grant);
             }
             for (id, grants) in each {
-                self.deliver_to(id, &grants, partition).await?;
+                let unsent = self.deliver_to(id, &grants, partition).await?;
+                if self.ahead.awaits_archive() {
+                    count -= unsent; // another turn would not find them either
+                }
             }
         }
         Ok(count)
     }
 
+    /// Returns the number of the messages that are left to a later turn.
     async fn deliver_to(
         &mut self,
         id: ConsumerId,
         grants: &[Grant],
         partition: &PartitionReader,
-    ) -> Result<(), Error> {
+    ) -> Result<usize, Error> {
         let by_message = match self.consumers.out(id) {
             // whole batches only if no message needs a decision or fields of its own
             Some(Out::Stream { messages, .. }) => *messages || self.scope.wants_records(),
             Some(Out::Calls { .. }) => true,
-            None => return Ok(()),
+            None => return Ok(0),
         };
         let Self { scope, delivery, ahead, .. } = self;
         let outgoing =
@@ -898,7 +904,7 @@ impl Dispatcher {
                 }
             }
             self.send(id, responses.into_responses());
-            return Ok(());
+            return Ok(rest.len());
         }
         for offset in &outgoing.expired {
             self.delivery.remove_leased(OffsetRange::one(*offset), &Cause::Expired);
@@ -923,7 +929,7 @@ impl Dispatcher {
         let messages = outgoing.into_messages();
         if messages.is_empty() {
             // none of the leased messages can be decoded: a pull call continues to wait
-            return Ok(());
+            return Ok(rest.len());
         }
         if matches!(self.consumers.out(id), Some(Out::Calls { .. })) {
             self.consumers.respond_to_pull(&self.scope, &mut self.delivery, id, messages);
@@ -932,7 +938,7 @@ impl Dispatcher {
             let parts = split(messages, self.consumers.response_bytes(id));
             self.send(id, parts.into_iter().map(response).collect());
         }
-        Ok(())
+        Ok(rest.len())
     }
 
     fn send(&mut self, id: ConsumerId, responses: Vec<Response>) {

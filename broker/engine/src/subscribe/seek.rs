@@ -77,7 +77,7 @@ impl Subscriptions {
                 return Ok(None);
             }
             Target::Offset(offset) => offset,
-            Target::Time(time_ms) => partition.offset_at(time_ms)?,
+            Target::Time(time_ms) => partition.offset_at(time_ms).await?,
             Target::Earliest => partition.tail.start_offset(),
             Target::Latest => partition.tail.stable_offset(),
         };

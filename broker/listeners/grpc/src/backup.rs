@@ -6,7 +6,7 @@ use crate::groups::group_name;
 use tonic::{Request, Response};
 use weir_engine::error::Error;
 use weir_engine::facade::fetch::TopicPartition;
-use weir_engine::facade::{SavedPart, SavedPosition};
+use weir_engine::facade::{EndsPage, SavedPart, SavedPosition};
 use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_engine::model::{ApplyTopic, LogBatch, OffsetRange, RestoreCommit};
 use weir_proto::v1;
@@ -95,19 +95,25 @@ impl Backup for GrpcContext {
         let v1::ReadTransactionEndsRequest { of, offset, page } = request.into_inner();
         let of = partition(&session, of).or_status()?;
         let held = answers.take(ANSWER_BYTES_MAX).await;
-        let found = self.transaction_ends(&session, &of, offset, page).await.or_status()?;
-
-        let ends = found.ends.iter().map(|end| v1::TransactionEnd {
-            offset: end.offset,
-            producer_id: end.producer,
-            coordinator: end.coordinator,
-            step: end.step,
-            decided_ms: end.decided_ms,
-        });
-        let page = v1::ReadTransactionEndsResponse {
-            ends: ends.collect(),
-            next_page: found.next_index,
-            next_offset: found.next_offset,
+        let page = match self.transaction_ends(&session, &of, offset, page).await.or_status()? {
+            EndsPage::Read(found) => {
+                let ends = found.ends.iter().map(|end| v1::TransactionEnd {
+                    offset: end.offset,
+                    producer_id: end.producer,
+                    coordinator: end.coordinator,
+                    step: end.step,
+                    decided_ms: end.decided_ms,
+                });
+                v1::ReadTransactionEndsResponse {
+                    ends: ends.collect(),
+                    next_page: found.next_index,
+                    next_offset: found.next_offset,
+                    cold_end: 0,
+                }
+            }
+            EndsPage::ColdBefore(cold_end) => {
+                v1::ReadTransactionEndsResponse { cold_end, ..Default::default() }
+            }
         };
         Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
     }

@@ -11,9 +11,11 @@ use crate::read_replicas::Redirects;
 use crate::transactions::mark_if_emptied;
 use bytes::{BufMut as _, BytesMut};
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use weir_engine::facade::log::OpenLog;
 use weir_engine::memory::CallerKey;
 use weir_engine::memory::budget::Held;
@@ -29,6 +31,8 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 const OPENED_MAX: usize = 1_024;
 /// Partitions that one request reads at the same time. Each may take a thread.
 const PARALLEL_READS_MAX: usize = 8;
+/// Shortest wait for the archive, so that a client which asks for none does not ask without a pause.
+const COLD_WAIT_MIN: Duration = Duration::from_millis(100);
 /// Bytes of a batch before its magic: base offset, length and leader epoch.
 const HEAD_BYTES: usize = 16;
 
@@ -55,16 +59,20 @@ struct Examined<'a> {
     log: Result<OpenLog<'a>, FetchError>,
     /// The node at which the client should read it instead.
     redirect: Option<i32>,
+    /// Its records are left to a later request, because the archive has not sent them yet.
+    is_loading: bool,
     batches: Vec<LogBatch>,
 }
 
 impl Examined<'_> {
     /// The log, if it has records for the client.
     fn unread(&self) -> Option<&OpenLog<'_>> {
-        self.log
-            .as_ref()
-            .ok()
-            .filter(|log| self.redirect.is_none() && self.offset < log.visible_end())
+        let log = self.log.as_ref().ok().filter(|_| self.redirect.is_none() && !self.is_loading);
+        log.filter(|log| self.offset < log.visible_end())
+    }
+
+    fn is_cold(&self) -> bool {
+        self.unread().is_some_and(|log| log.is_cold(self.offset))
     }
 
     /// Reads its batches, for a response in which this many bytes are left.
@@ -136,6 +144,9 @@ async fn fetch_partitions(
     if request.session_epoch == 0 && partitions.values().all(|partition| partition.log.is_err()) {
         session.id = 0; // a caller without grants takes no capacity from others
     }
+    if partitions.values().any(Examined::is_cold) {
+        Box::pin(preload(&mut partitions, deadline)).await;
+    }
     let held = read(cx, &mut partitions, bytes_max).await;
     let response = respond(cx, &mut session, redirects, partitions);
     cx.held.extend(held.map(Charge::Common));
@@ -166,10 +177,19 @@ async fn wait_for<'a>(
                 let find = || partition::find(cx, &key.topic, id_of(cx, &key), key.partition).ok();
                 let redirect =
                     log.as_ref().ok().and_then(|log| redirects.choose_follower(cx, log, find));
-                let batches = Vec::new();
+                let (is_loading, batches) = (false, Vec::new());
                 partitions.insert(
                     rank,
-                    Examined { key, offset, bytes_max, isolation, log, redirect, batches },
+                    Examined {
+                        key,
+                        offset,
+                        bytes_max,
+                        isolation,
+                        log,
+                        redirect,
+                        is_loading,
+                        batches,
+                    },
                 );
             }
         }
@@ -236,6 +256,39 @@ fn has_enough(partitions: &Partitions<'_>, bytes_min: usize) -> bool {
         bytes >= bytes_min || available >= partition.bytes_max
     };
     bytes_min == 0 || partitions.values().any(&mut ends_wait)
+}
+
+/// Requests the first cold partitions from the archive, and leaves out those that have not arrived.
+/// It waits for one of them only if no other partition has records.
+async fn preload(partitions: &mut Partitions<'_>, deadline: Instant) {
+    let unread = partitions.values_mut().filter(|partition| partition.unread().is_some());
+    let (mut cold, warm): (Vec<_>, Vec<_>) = unread.partition(|partition| partition.is_cold());
+
+    let mut loads = FuturesUnordered::new();
+    for (at, partition) in cold.iter().enumerate().take(PARALLEL_READS_MAX) {
+        loads.extend(
+            partition
+                .log
+                .iter()
+                .map(|log| log.preload(partition.offset).map(move |outcome| (at, outcome))),
+        );
+    }
+
+    let mut loaded = Vec::new();
+    if warm.is_empty() {
+        let deadline = deadline.max(Instant::now() + COLD_WAIT_MIN);
+        loaded.extend(timeout_at(deadline, loads.next()).await.ok().flatten());
+    }
+    loaded.extend(std::iter::from_fn(|| loads.next().now_or_never().flatten()));
+    drop(loads);
+
+    cold.iter_mut().for_each(|partition| partition.is_loading = true);
+    for (at, outcome) in loaded {
+        cold[at].is_loading = false;
+        if let Err(error) = outcome {
+            cold[at].log = Err(FetchError::Error(code(&error)));
+        }
+    }
 }
 
 /// Reads batches within memory that it reserves, and returns that memory.

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use weir_archive::{Archive, Objects};
 use weir_bucket::{Client, Failure, Folder, Url, without_credentials};
+use weir_engine::metrics::Metrics;
 
 /// Time for which a request is repeated, and for which it waits for a response.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -39,12 +40,10 @@ pub fn url_of(url_or_path: &str) -> std::io::Result<String> {
     Ok(Url::File(std::path::absolute(url_or_path)?).to_string())
 }
 
-/// As [`open`], but each request fails while the URL or the credentials are unusable. `count` gets
-/// the operation of each request, and whether it has succeeded.
-pub(super) fn open_lazily(
-    url: &str,
-    count: impl Fn(&'static str, bool) + Send + Sync + 'static,
-) -> Archive {
+/// As [`open`], but each request fails while the URL or the credentials are unusable, and is counted.
+pub(super) fn open_lazily(url: &str, metrics: Arc<Metrics>) -> Archive {
+    let count =
+        move |operation: &'static str, is_ok| metrics.archive.count_request(operation, is_ok);
     Archive::new(Arc::new(BucketObjects { url: url.to_owned(), folder: OnceLock::new(), count }))
 }
 

@@ -13,27 +13,26 @@ use weir_core::machine::metadata::command::Command;
 use weir_core::node::Node;
 use weir_core::shards::Shards;
 use weir_engine::Engine;
+use weir_engine::metrics::Metrics;
 use weir_engine::runtime::driver::Leadership;
 
 pub(super) struct EngineHost(pub(super) Engine);
 
-impl EngineHost {
-    fn failed(&self, what: &'static str, error: &ArchiveError) {
-        let metrics = &self.0.metrics;
-        let limiter = &metrics.log_limiter;
-        if error.is_damage() {
-            metrics.archive.damaged.inc();
-            if limiter.admit("damaged archive", &error.to_string()) {
-                tracing::error!(%error, "the archive is damaged; cannot {what}");
-            }
-        } else if let ArchiveError::Interrupted(_) = error {
-            // Any change of a leader may cause it. The status shows one that lasts.
-            if limiter.admit("interrupted archiving", what) {
-                tracing::info!(%error, "cannot {what} for the archive; retrying");
-            }
-        } else if limiter.admit("failed archiving", what) {
-            tracing::warn!(%error, "cannot {what} for the archive; retrying");
+/// Logs a failure, and counts damage.
+pub(super) fn report_failure(metrics: &Metrics, what: &'static str, error: &ArchiveError) {
+    let limiter = &metrics.log_limiter;
+    if error.is_damage() {
+        metrics.archive.damaged.inc();
+        if limiter.admit("damaged archive", &error.to_string()) {
+            tracing::error!(%error, "the archive is damaged; cannot {what}");
         }
+    } else if let ArchiveError::Interrupted(_) = error {
+        // Any change of a leader may cause it. The status shows one that lasts.
+        if limiter.admit("interrupted archiving", what) {
+            tracing::info!(%error, "archive: cannot {what}; retrying");
+        }
+    } else if limiter.admit("failed archiving", what) {
+        tracing::warn!(%error, "archive: cannot {what}; retrying");
     }
 }
 
@@ -124,7 +123,7 @@ impl Host for EngineHost {
                     tracing::info!(objects, "deleted what the archive's history no longer needs");
                 }
             }
-            Event::Failed(what, error) => self.failed(what, &error),
+            Event::Failed(what, error) => report_failure(metrics, what, &error),
         }
     }
 }

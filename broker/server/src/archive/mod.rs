@@ -1,6 +1,7 @@
 //! Starts, replaces and stops this broker's archiver as its settings change.
 
 pub mod bucket;
+pub(crate) mod cold;
 mod host;
 
 use bytes::Bytes;
@@ -55,8 +56,15 @@ impl ArchiveHook for Hook {
     }
 }
 
-/// Follows the settings. Never returns.
+/// Does all that this broker does for archives. Never returns.
 pub(crate) async fn supervise(engine: Engine) {
+    tokio::select! {
+        () = follow_settings(&engine) => {}
+        () = weir_engine::cold::find_starts(&engine) => {}
+    }
+}
+
+async fn follow_settings(engine: &Engine) {
     let mut settings = engine.settings.clone();
     let mut is_archiving = false;
     loop {
@@ -71,11 +79,11 @@ pub(crate) async fn supervise(engine: Engine) {
             is_archiving = true;
             tokio::select! {
                 () = changed => {}
-                () = run(&engine, archive) => return,
+                () = run(engine, archive) => return,
             }
         } else {
             if std::mem::take(&mut is_archiving) {
-                stop(&engine);
+                stop(engine);
             }
             changed.await;
         }
@@ -94,10 +102,9 @@ async fn run(engine: &Engine, archive: &Archive) {
     tracing::info!(url, interval_ms = settings.interval_ms, "archiving");
     engine.metrics.archive.set_interval(Some(settings.interval_ms));
 
-    let metrics = engine.metrics.clone();
-    let count = move |operation, is_ok| metrics.archive.count_request(operation, is_ok);
+    let archive = bucket::open_lazily(&url, engine.metrics.clone());
     let host = Arc::new(EngineHost(engine.clone()));
-    let archiver = Arc::new(Archiver::new(host, bucket::open_lazily(&url, count), settings));
+    let archiver = Arc::new(Archiver::new(host, archive, settings));
     let hook: Arc<dyn ArchiveHook> = Arc::new(Hook { archiver: archiver.clone(), url });
     engine.archive.set(&hook);
 

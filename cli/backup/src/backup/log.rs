@@ -340,6 +340,10 @@ impl Copier {
                 return Ok(self.cut.commit_of(step));
             }
 
+            if ends.is_cold(offset) {
+                return Ok(None);
+            }
+
             let page = ends.page_for(offset);
             let read = calls::at_leader(&self.client, at, |channel| {
                 let request = v1::ReadTransactionEndsRequest { of: Some(at.clone()), offset, page };

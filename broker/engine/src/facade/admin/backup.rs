@@ -129,6 +129,14 @@ impl Engine {
     }
 }
 
+/// What a log says about the ends of Kafka's transactions.
+pub enum EndsPage {
+    /// Some of them.
+    Read(TransactionEnds),
+    /// Nothing, because the records before this offset are only in the archive.
+    ColdBefore(u64),
+}
+
 impl Broker {
     /// Refuses a session that may not back up or restore. A backup by any other could silently
     /// lack the objects that are hidden from it.
@@ -173,7 +181,7 @@ impl Broker {
         of: &TopicPartition,
         offset: u64,
         index: u64,
-    ) -> Result<TransactionEnds, Error> {
+    ) -> Result<EndsPage, Error> {
         self.authorize_backup(session)?;
         let engine = &self.engine;
         let group = engine.find_partition(&of.topic, of.partition)?.of_topic(of.topic_id)?.group;
@@ -187,7 +195,12 @@ impl Broker {
         let page = run_blocking(read).await.map_err(|_| Error::stopping())?;
         // Afterwards, because retention may remove the first end while the page is read.
         check_range(engine, &mut partition, offset).await?;
-        page?.ok_or_else(|| Error::new(ErrorKind::NotReady, "the log here ends earlier; retry"))
+        if partition.is_cold(offset) {
+            return Ok(EndsPage::ColdBefore(partition.warm_start()));
+        }
+
+        let text = "the log here ends earlier; retry";
+        page?.map(EndsPage::Read).ok_or_else(|| Error::new(ErrorKind::NotReady, text))
     }
 
     /// Opens a restore, and aborts an earlier one that is still open. Returns its id.

@@ -220,11 +220,13 @@ impl Acquiring<'_> {
     }
 
     /// Loads the batch of a message, and decodes it if it is compacted. Returns false if that must
-    /// wait for memory.
+    /// wait for memory or the archive.
     async fn load(&mut self, offset: u64, slow_steps: &mut u32) -> Result<bool, Error> {
         if self.ahead.get(offset).is_none() {
             *slow_steps += 1;
-            self.ahead.ensure_loaded(offset, self.partition).await?;
+            if !self.ahead.ensure_loaded(offset, self.partition).await? {
+                return Ok(false);
+            }
         }
         if self.ahead.get(offset).is_some_and(Ahead::is_compacted) {
             return self.ahead.ensure_unpacked(offset, self.partition).await;

@@ -85,7 +85,9 @@ impl Outgoing {
                 }
                 outgoing.add(scope, delivery, batches, grant);
             } else if !whole.contains(&grant.offset) {
-                batches.ensure_loaded(grant.offset, partition).await?;
+                if !batches.ensure_loaded(grant.offset, partition).await? {
+                    break; // retried when the archive has answered
+                }
                 let Some(has_expired) = batches.has_expired(scope, grant.offset).await else {
                     break; // retried when there is memory to decode it
                 };

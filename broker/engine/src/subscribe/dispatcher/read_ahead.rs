@@ -2,6 +2,7 @@
 
 use super::acks::AckWriter;
 use super::choice::ChoiceWait;
+use super::cold_load::ColdLoad;
 use super::scope::{KEPT_BYTES_MAX, READ_BYTES, Scope, TURN, TURN_MESSAGES};
 use super::unreadable::Unreadable;
 use crate::error::Error;
@@ -110,6 +111,7 @@ pub(super) struct ReadAhead {
     /// permit to decode a batch; `permit_request` waits for one
     permit: Option<Reservation>,
     permit_request: Option<BoxFuture<'static, Reservation>>,
+    cold: ColdLoad,
     /// filtering used up the last turn
     is_busy: bool,
     /// consumers acquire stored batches, so decoded records would only serve decisions
@@ -135,6 +137,7 @@ impl ReadAhead {
             unpacker: scope.engine.unpacker.clone(),
             permit: None,
             permit_request: None,
+            cold: ColdLoad::default(),
             is_busy: false,
             serves_batches: false,
             choice: ChoiceWait::default(),
@@ -166,9 +169,18 @@ impl ReadAhead {
         self.permit_request.is_some()
     }
 
-    /// Waits for the requested permit; pending if none is requested.
-    pub(super) async fn receive_permit(&mut self) {
-        let Some(request) = &mut self.permit_request else { return std::future::pending().await };
+    /// Returns true while batches are requested from the archive.
+    pub(super) fn awaits_archive(&self) -> bool {
+        self.cold.is_pending()
+    }
+
+    /// Waits for the requested permit, or else for the requested batches; pending if there is no
+    /// request.
+    pub(super) async fn receive(&mut self, partition: &PartitionReader) {
+        let Some(request) = &mut self.permit_request else {
+            let batches = self.cold.next().await;
+            return self.keep(batches, partition);
+        };
         self.permit = Some(request.await);
         self.permit_request = None;
     }
@@ -366,9 +378,20 @@ impl ReadAhead {
         let most = self.budget.answer_bytes_max().min(bytes_max);
         // retried with the next turn
         let Some(reserved) = self.budget.try_take(most) else { return Ok(None) };
-        let batches = partition.read(offset, most).await?;
+        let batches = if partition.is_cold(offset) {
+            self.cold.read(partition, offset, most)?.unwrap_or_default()
+        } else {
+            partition.read(offset, most).await?
+        };
         drop(reserved);
+
         let first_offset = batches.first().map(|b| b.base_offset.max(offset));
+        self.keep(batches, partition);
+        Ok(first_offset)
+    }
+
+    /// Keeps the first batch, and as many others as the budget allows.
+    fn keep(&mut self, batches: Vec<LogBatch>, partition: &PartitionReader) {
         let (mut bytes, mut messages) = (0, 0);
         for (at, batch) in batches.into_iter().enumerate() {
             let held = self.budget.try_take(batch.data.len());
@@ -382,7 +405,6 @@ impl ReadAhead {
         if messages > 0 {
             self.message_bytes = bytes.div_ceil(messages).max(1);
         }
-        Ok(first_offset)
     }
 
     /// Reads the batches of the first grant and of those near it with one call, if they are dense.
@@ -553,30 +575,41 @@ impl ReadAhead {
         }
     }
 
-    /// Reads the batch that contains an offset, unless it is in memory.
+    /// Reads the batch that contains an offset, unless it is in memory. Returns false if it must
+    /// wait for the archive.
     pub(super) async fn ensure_loaded(
         &mut self,
         offset: u64,
         partition: &PartitionReader,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         if self.find(offset).is_some() {
-            return Ok(());
+            return Ok(true);
         }
-        let batches = partition.read(offset, 1).await?;
+
+        let batches = if partition.is_cold(offset) && offset >= partition.tail.start_offset() {
+            let Some(batches) = self.cold.read(partition, offset, 1)? else { return Ok(false) };
+            batches
+        } else if partition.is_cold(offset) {
+            Vec::new() // removed by retention
+        } else {
+            partition.read(offset, 1).await?
+        };
         if let Some(batch) = batches.into_iter().next().filter(|b| b.base_offset <= offset) {
             let held = self.budget.try_take(batch.data.len());
             self.insert(batch, held, partition);
         }
-        Ok(())
+        Ok(true)
     }
 
-    /// As [`Self::ensure_loaded`], and decodes the batch; returns false if it must wait for memory.
+    /// As [`Self::ensure_loaded`], and decodes the batch; returns false if it must wait.
     pub(super) async fn ensure_unpacked(
         &mut self,
         offset: u64,
         partition: &PartitionReader,
     ) -> Result<bool, Error> {
-        self.ensure_loaded(offset, partition).await?;
+        if !self.ensure_loaded(offset, partition).await? {
+            return Ok(false);
+        }
         match self.find(offset) {
             Some(at) => Ok(self.unpack(at).await),
             None => Ok(true), // removed by retention

@@ -41,5 +41,5 @@ pub use metrics::status::PartitionStatus;
 pub use publish::TopicRoute;
 pub use read::cold;
 pub use retry::retry_until;
-pub use runtime::archive::{ArchivePoint, ArchiveState, ArchiveStatus};
+pub use runtime::archive::{ArchivePoint, ArchiveRole, ArchiveState, ArchiveStatus};
 pub use runtime::readiness::is_ready_and_led;

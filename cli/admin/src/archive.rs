@@ -3,7 +3,7 @@
 use crate::survey::Survey;
 use crate::words::age;
 use serde::Serialize;
-use weir_proto::v1::{self, ArchiveState};
+use weir_proto::v1::{self, ArchiveRole, ArchiveState};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -17,6 +17,12 @@ pub struct ArchiveSummary<'a> {
     pub message: &'a str,
     newest: Option<Point>,
     newest_exact: Option<Point>,
+    /// `None` if the controller has not reported it.
+    pub role: Option<&'static str>,
+    /// The value for `standby.replaces`.
+    pub source_cluster_id: Option<&'a str>,
+    #[serde(rename = "final")]
+    is_final: bool,
     #[serde(skip)]
     taken_ms: u64,
 }
@@ -38,6 +44,18 @@ fn reason(state: ArchiveState) -> &'static str {
         ArchiveState::BucketUnsuitable => "BucketUnsuitable",
         ArchiveState::ArchiveInUse => "ArchiveInUse",
         ArchiveState::Fenced => "Fenced",
+        ArchiveState::PromotionRefused => "PromotionRefused",
+        ArchiveState::SourceNotFenced => "SourceNotFenced",
+    }
+}
+
+fn role(role: ArchiveRole) -> Option<&'static str> {
+    match role {
+        ArchiveRole::Unspecified => None,
+        ArchiveRole::Primary => Some("Primary"),
+        ArchiveRole::Standby => Some("Standby"),
+        ArchiveRole::Demoted => Some("Demoted"),
+        ArchiveRole::Fenced => Some("Fenced"),
     }
 }
 
@@ -53,12 +71,23 @@ impl<'a> ArchiveSummary<'a> {
             message: &archive.message,
             newest: archive.newest.map(point),
             newest_exact: archive.newest_exact.map(point),
+            role: role(archive.role()),
+            source_cluster_id: Some(archive.source_cluster_id.as_str()).filter(|id| !id.is_empty()),
+            is_final: archive.is_final,
             taken_ms: survey.taken_ms,
         })
     }
 
     pub fn newest_text(&self) -> String {
-        self.point_text(self.newest)
+        let point = self.point_text(self.newest);
+        if self.is_final { format!("{point}, final") } else { point }
+    }
+
+    pub fn role_text(&self) -> String {
+        match (self.role, self.source_cluster_id) {
+            (Some("Standby"), Some(source)) => format!("Standby of cluster {source}"),
+            (role, _) => role.unwrap_or("unknown").to_owned(),
+        }
     }
 
     pub fn newest_exact_text(&self) -> String {
@@ -84,6 +113,9 @@ impl<'a> ArchiveSummary<'a> {
             self.newest_text(),
             self.newest_exact_text()
         )];
+        if self.role.is_some_and(|role| role != "Primary") {
+            lines.push(format!("  role: {}; clients are refused", self.role_text()));
+        }
         if !self.message.is_empty() {
             lines.push(format!("  {}", self.message));
         }
@@ -105,7 +137,7 @@ mod tests {
             state: ArchiveState::Inexact.into(),
             message: "no leader".into(),
             newest: Some(v1::ArchivePoint { number: 7, time_ms: 5_000 }),
-            newest_exact: None,
+            ..Default::default()
         });
         let summary = ArchiveSummary::of(&survey).unwrap();
 
@@ -115,7 +147,24 @@ mod tests {
         );
         assert_eq!(summary.lines(), [first.as_str(), "  no leader"]);
         let expected = json!({"url": "s3://a", "state": "Inexact", "message": "no leader",
-            "newest": {"number": 7, "timeMs": 5_000}, "newestExact": null});
+            "newest": {"number": 7, "timeMs": 5_000}, "newestExact": null, "role": null,
+            "sourceClusterId": null, "final": false});
         assert_eq!(json!(summary), expected);
+    }
+
+    #[test]
+    fn a_standby_names_the_cluster_to_replace_and_a_final_point() {
+        let mut survey = Survey::default();
+        survey.metadata.archive = Some(v1::ArchiveStatus {
+            newest: Some(v1::ArchivePoint::default()),
+            role: ArchiveRole::Standby.into(),
+            source_cluster_id: "c1".into(),
+            is_final: true,
+            ..Default::default()
+        });
+
+        let lines = ArchiveSummary::of(&survey).unwrap().lines();
+        assert!(lines[0].contains("old), final"), "{lines:?}");
+        assert_eq!(lines[1], "  role: Standby of cluster c1; clients are refused");
     }
 }

@@ -28,6 +28,7 @@ pub(super) fn archive(serve: &Serve) -> Option<Archive> {
         url: serve.archive.clone()?,
         interval: serve.archive_interval.clone(),
         history: serve.archive_history.clone(),
+        demoted: false,
     })
 }
 
@@ -87,7 +88,10 @@ pub(super) fn write(serve: &Serve, list: &[Addresses]) -> anyhow::Result<()> {
         let named = || format!("--settings {}", file.display());
         settings = declared(file, settings).with_context(named)?;
     }
-    settings.archive = archive(serve).or(settings.archive);
+    if let Some(flags) = archive(serve) {
+        let demoted = settings.archive.as_ref().is_some_and(|archive| archive.demoted);
+        settings.archive = Some(Archive { demoted, ..flags });
+    }
     anyhow::ensure!(
         serve.brokers == 1 || settings.listeners.iter().all(|l| l.port.unwrap_or(0) == 0),
         "--settings: several brokers cannot share the port of a listener; use port: 0"

@@ -9,6 +9,7 @@ mod declare;
 mod forms;
 mod kafka;
 mod protocols;
+mod standby;
 mod unused;
 
 pub use archive::Archive;
@@ -16,6 +17,7 @@ pub use balancing::Balancing;
 pub use declare::{Declare, DeclaredLimits, TopicDefaults};
 pub use kafka::Kafka;
 pub use protocols::{Protocol, ProtocolRow};
+pub use standby::{Promotion, Standby, StandbySource};
 
 use crate::action::Action;
 use crate::principal::Subject;
@@ -74,6 +76,10 @@ pub struct Settings {
     /// The bucket to which the cluster is uploaded. Give all brokers the same values.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<Archive>,
+    /// Makes a cluster without topics follow an archive, and recover from it. It needs `archive`.
+    /// Give all brokers the same values.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<Standby>,
 }
 
 /// Returns true if a field can be omitted. Older brokers refuse fields that they do not know.

@@ -1636,6 +1636,14 @@ pub struct ArchiveStatus {
     /// Absent before the first exact point.
     #[prost(message, optional, tag = "5")]
     pub newest_exact: ::core::option::Option<ArchivePoint>,
+    #[prost(enumeration = "ArchiveRole", tag = "6")]
+    pub role: i32,
+    /// Id of the cluster that has written a standby's source: the value for `standby.replaces`.
+    #[prost(string, tag = "7")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    /// True if the newest point is the last one of a demoted cluster.
+    #[prost(bool, tag = "8")]
+    pub is_final: bool,
 }
 /// A state of the whole cluster that the archive holds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3191,6 +3199,10 @@ pub enum ArchiveState {
     ArchiveInUse = 6,
     /// Another cluster has taken over this cluster's archive. Nothing is written.
     Fenced = 7,
+    /// The cluster cannot be promoted as its settings ask, or cannot be a standby.
+    PromotionRefused = 8,
+    /// The cluster is promoted, but the cluster that it replaces may still accept messages.
+    SourceNotFenced = 9,
 }
 impl ArchiveState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3207,6 +3219,8 @@ impl ArchiveState {
             Self::BucketUnsuitable => "ARCHIVE_STATE_BUCKET_UNSUITABLE",
             Self::ArchiveInUse => "ARCHIVE_STATE_ARCHIVE_IN_USE",
             Self::Fenced => "ARCHIVE_STATE_FENCED",
+            Self::PromotionRefused => "ARCHIVE_STATE_PROMOTION_REFUSED",
+            Self::SourceNotFenced => "ARCHIVE_STATE_SOURCE_NOT_FENCED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3220,6 +3234,49 @@ impl ArchiveState {
             "ARCHIVE_STATE_BUCKET_UNSUITABLE" => Some(Self::BucketUnsuitable),
             "ARCHIVE_STATE_ARCHIVE_IN_USE" => Some(Self::ArchiveInUse),
             "ARCHIVE_STATE_FENCED" => Some(Self::Fenced),
+            "ARCHIVE_STATE_PROMOTION_REFUSED" => Some(Self::PromotionRefused),
+            "ARCHIVE_STATE_SOURCE_NOT_FENCED" => Some(Self::SourceNotFenced),
+            _ => None,
+        }
+    }
+}
+/// What a cluster is to its archive. Only a primary serves clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ArchiveRole {
+    /// The controller did not answer, or is of a version without standbys.
+    Unspecified = 0,
+    /// It writes points.
+    Primary = 1,
+    /// It copies the points of its source, and waits for its promotion.
+    Standby = 2,
+    /// It ends its archive with a final point.
+    Demoted = 3,
+    /// Another cluster has replaced it.
+    Fenced = 4,
+}
+impl ArchiveRole {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ARCHIVE_ROLE_UNSPECIFIED",
+            Self::Primary => "ARCHIVE_ROLE_PRIMARY",
+            Self::Standby => "ARCHIVE_ROLE_STANDBY",
+            Self::Demoted => "ARCHIVE_ROLE_DEMOTED",
+            Self::Fenced => "ARCHIVE_ROLE_FENCED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ARCHIVE_ROLE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ARCHIVE_ROLE_PRIMARY" => Some(Self::Primary),
+            "ARCHIVE_ROLE_STANDBY" => Some(Self::Standby),
+            "ARCHIVE_ROLE_DEMOTED" => Some(Self::Demoted),
+            "ARCHIVE_ROLE_FENCED" => Some(Self::Fenced),
             _ => None,
         }
     }

@@ -11,7 +11,7 @@ table! {
     /// Metrics of the archive.
     pub struct ArchiveMetrics {
         /// Age of the newest exact point (true) and of the newest point of any kind (false), or
-        /// without one the time since the controller began; at the controller
+        /// without one the time since the controller began; 0 after a final point; at the controller
         point_age: SampledGauge = "weir_archive_point_age_seconds" ["exact"],
         /// Configured time between two points. Without an archive, its metrics are absent
         interval: Gauge = "weir_archive_interval_seconds",
@@ -51,6 +51,8 @@ impl ArchiveMetrics {
     pub(crate) fn set_ages(&self, status: &ArchiveStatus, time_ms: u64, mono_ms: u64) {
         for (exact, point) in [("true", status.newest_exact), ("false", status.newest)] {
             let age_ms = match point {
+                // A final point lacks nothing, however old it is.
+                _ if status.is_final => 0,
                 Some(point) => time_ms.saturating_sub(point.time_ms),
                 None => mono_ms.saturating_sub(status.since_ms),
             };

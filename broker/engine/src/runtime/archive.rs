@@ -32,6 +32,24 @@ pub enum ArchiveState {
     ArchiveInUse,
     /// A copy of this cluster has taken over the archive.
     Fenced,
+    /// The cluster cannot be promoted as its settings ask, or cannot be a standby.
+    PromotionRefused,
+    /// The cluster is promoted, but the cluster that it replaces may still accept messages.
+    SourceNotFenced,
+}
+
+/// What a cluster is to its archive. Only a primary serves clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ArchiveRole {
+    /// It writes points.
+    #[default]
+    Primary,
+    /// It copies the points of its source, and waits for its promotion.
+    Standby,
+    /// It ends its archive with a final point.
+    Demoted,
+    /// Another cluster has replaced it.
+    Fenced,
 }
 
 /// A point of the archive.
@@ -52,10 +70,19 @@ pub struct ArchiveStatus {
     pub state: ArchiveState,
     /// Its cause; empty if all is well.
     pub message: String,
-    /// The newest point.
+    /// The newest point; for a standby, the newest that it has copied.
     pub newest: Option<ArchivePoint>,
     /// The newest exact point.
     pub newest_exact: Option<ArchivePoint>,
+    /// What the cluster is to its archive.
+    #[serde(default)]
+    pub role: ArchiveRole,
+    /// Id of the cluster that has written a standby's source: the value for `standby.replaces`.
+    #[serde(default)]
+    pub source_cluster_id: String,
+    /// The newest point is the last one of a demoted cluster.
+    #[serde(default)]
+    pub is_final: bool,
     /// Monotonic time of the controller at which it has begun, ms.
     #[serde(skip)]
     pub since_ms: u64,

@@ -8,7 +8,7 @@ use tonic::Request;
 use weir_engine::facade::cluster::ClusterView;
 use weir_engine::memory::budget::ANSWER_BYTES_MAX;
 use weir_engine::model::{self, METADATA_GROUP, RaftGroupId, ReplicaStatus};
-use weir_engine::{ArchivePoint, ArchiveState, ArchiveStatus, PartitionStatus};
+use weir_engine::{ArchivePoint, ArchiveRole, ArchiveState, ArchiveStatus, PartitionStatus};
 use weir_proto::v1::metadata_server::Metadata;
 use weir_proto::{digests, v1};
 use weir_rpc::api::RpcResult;
@@ -31,7 +31,19 @@ fn archive(status: ArchiveStatus) -> v1::ArchiveStatus {
         ArchiveState::BucketUnsuitable => v1::ArchiveState::BucketUnsuitable,
         ArchiveState::ArchiveInUse => v1::ArchiveState::ArchiveInUse,
         ArchiveState::Fenced => v1::ArchiveState::Fenced,
+        ArchiveState::PromotionRefused => v1::ArchiveState::PromotionRefused,
+        ArchiveState::SourceNotFenced => v1::ArchiveState::SourceNotFenced,
     };
+    let role = match status.role {
+        ArchiveRole::Primary if status.state == ArchiveState::Unknown => {
+            v1::ArchiveRole::Unspecified
+        }
+        ArchiveRole::Primary => v1::ArchiveRole::Primary,
+        ArchiveRole::Standby => v1::ArchiveRole::Standby,
+        ArchiveRole::Demoted => v1::ArchiveRole::Demoted,
+        ArchiveRole::Fenced => v1::ArchiveRole::Fenced,
+    };
+
     let point = |ArchivePoint { number, time_ms }| v1::ArchivePoint { number, time_ms };
     v1::ArchiveStatus {
         url: status.url,
@@ -39,6 +51,9 @@ fn archive(status: ArchiveStatus) -> v1::ArchiveStatus {
         message: status.message,
         newest: status.newest.map(point),
         newest_exact: status.newest_exact.map(point),
+        role: role.into(),
+        source_cluster_id: status.source_cluster_id,
+        is_final: status.is_final,
     }
 }
 

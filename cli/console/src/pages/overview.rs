@@ -154,6 +154,7 @@ fn archive_card(visit: &Visit) -> Option<Markup> {
 
     let table = Table::new("archive", vec![&archive])
         .text("State", |row| badge(severity, row.reason))
+        .text("Role", |row| html! { (format::visible(&row.role_text())) })
         .text("Newest point", |row| html! { (row.newest_text()) })
         .text("Newest exact point", |row| html! { (row.newest_exact_text()) })
         .minor()

@@ -26,6 +26,9 @@ pub struct Archive {
     /// intervals. Default: `24h`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<String>,
+    /// Refuse clients and write a final point, from which a standby takes over without loss.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub demoted: bool,
 }
 
 impl Archive {
@@ -54,7 +57,7 @@ impl Archive {
     }
 }
 
-fn check_url(url: &str) -> Result<(), &'static str> {
+pub(super) fn check_url(url: &str) -> Result<(), &'static str> {
     const FORMS: &str =
         "use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH";
     const CREDENTIALS: &str =

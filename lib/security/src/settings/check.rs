@@ -55,6 +55,11 @@ impl Settings {
         if let Some(archive) = &self.archive {
             archive.check().map_err(|why| format!("archive.{why}"))?;
         }
+        if let Some(standby) = &self.standby {
+            let lack = "standby: it needs an archive of its own; set archive.url";
+            let archive = self.archive.as_ref().ok_or(lack)?;
+            standby.check(archive).map_err(|why| format!("standby.{why}"))?;
+        }
         require(
             self.topic_defaults.partitions != Some(0),
             "topicDefaults.partitions: use at least 1",

@@ -77,8 +77,11 @@ cluster:
   # Moves of replicas between brokers. Empty: {paused: false, bytesPerSecond: 96Mi, replaceAfter: 30m}.
   balancing: {}
   # The bucket to which brokers continuously upload the cluster, such as {url: "s3://east/weir", secretName: bucket}. Empty: none.
-  # Further fields: interval (10s), history (24h), and serviceAccountAnnotations for a pod identity.
+  # Further fields: interval (10s), history (24h), demoted (false), and serviceAccountAnnotations for a pod identity.
   archive: {}
+  # Follow or recover from an archive, such as {source: {url: "s3://west/weir", secretName: west}}; it needs `archive`. Empty: no standby.
+  # Further fields: promote (final, exact, latest or a point's number), and replaces (the id of the cluster to fence).
+  standby: {}
   # Limits of Subscriptions that set none, such as {backlogQuota: {bytes: 1Gi}, expireAfter: 30d}. Empty: no limits.
   subscriptionDefaults: {}
   # Clients that may connect to the brokers: {enabled: false} for no NetworkPolicy, {from: [...]} for these clients only. Empty: those in the release's namespace and in allowedNamespaces.

@@ -8,6 +8,7 @@ pub mod metadata;
 pub mod probes;
 mod rules;
 pub mod security;
+pub mod standby;
 pub mod template;
 
 use crate::{DURATION_PATTERN, DefaultRetention, DeletionPolicy, VALUE_CHARS_MAX, quantity};
@@ -59,6 +60,7 @@ pub const RESTART_ANNOTATION: &str = "weir.dev/restart";
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
     ),
     printcolumn(name = "Moves", type_ = "integer", json_path = ".status.moves.running"),
+    printcolumn(name = "Role", type_ = "string", json_path = ".status.archive.role", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(
         name = "Message",
@@ -68,6 +70,10 @@ pub const RESTART_ANNOTATION: &str = "weir.dev/restart";
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new("!has(self.topicDefaults) || !has(self.topicDefaults.replicas) || self.topicDefaults.replicas <= self.brokers").message("topicDefaults.replicas cannot be more than brokers"))]
+#[x_kube(validation = Rule::new("!has(self.standby) || has(self.archive)").message("standby needs an archive of its own; set archive.url"))]
+#[x_kube(validation = Rule::new("!has(self.standby) || !has(self.archive) || !has(self.standby.promote) || has(self.standby.replaces) || \
+    has(self.standby.source) && self.standby.source.url != self.archive.url")
+    .message("a promotion from the cluster's own archive needs standby.replaces"))]
 pub struct StreamClusterSpec {
     /// Number of brokers, each a pod with its own volume. Three brokers tolerate the loss of one.
     /// Up to six are tested on Kubernetes; large clusters are only simulated.
@@ -100,6 +106,10 @@ pub struct StreamClusterSpec {
     /// The bucket to which brokers continuously upload the cluster. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<archive::Archive>,
+    /// Makes a cluster without topics follow an archive, and recover from it. It needs `archive`,
+    /// and may stay after the promotion. `promote` and `replaces` need no restart.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub standby: Option<standby::Standby>,
     /// Pod template that is merged over the operator's; a change rolls the pods.
     /// It cannot change the broker's image, command, ports, probes or volumes, nor the operator's
     /// labels. The condition `TemplateIgnored` names such fields.
@@ -482,7 +492,7 @@ pub struct StreamClusterStatus {
     /// What balancing does, and the goals that it cannot meet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub balancing: Option<balancing::BalancingStatus>,
-    /// Newest points in the bucket of `spec.archive`.
+    /// Role of the cluster, and the newest points in the bucket of `spec.archive`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<archive::ArchiveStatus>,
     /// Brokers as recorded in the cluster's metadata.

@@ -56,6 +56,8 @@ reasons! {
     Hibernated,
     /// The StreamCluster of a resource is hibernated.
     ClusterHibernated,
+    /// The StreamCluster of a resource is a standby, demoted or fenced.
+    ClusterStandby,
     /// A new operator replaces the pods of another cluster first.
     RollQueued,
     /// A pod is not ready yet, or does not have the newest template.
@@ -122,6 +124,10 @@ reasons! {
     ArchiveInUse => "ArchiveInUse",
     /// Another cluster has taken over the archive.
     Fenced => "ArchiveInUse",
+    /// The cluster cannot be promoted as `spec.standby` asks, or cannot be a standby.
+    PromotionRefused => "PromotionRefused",
+    /// The cluster is promoted, but the cluster that it replaces may still accept messages.
+    SourceNotFenced => "PromotionRefused",
     /// A cluster that was created without security still admits every client.
     OpenSinceUpgrade => "OpenSinceUpgrade",
     /// The operator or a broker refuses a certificate.

@@ -4,6 +4,7 @@ use crate::cluster::access::{self, Quota, Rate};
 use crate::cluster::archive::Archive;
 use crate::cluster::balancing::Balancing;
 use crate::cluster::listeners::{self, ExposureKind, Listener, ORDINAL, Rotation};
+use crate::cluster::standby::Standby;
 use crate::cluster::{BROKERS_MAX, Kafka, Storage, StreamClusterSpec, TopicDefaults};
 use crate::wire::{Invalid, bytes, check_replicas, invalid, millis};
 use crate::{duration, quantity};
@@ -140,6 +141,7 @@ impl StreamClusterSpec {
             kafka: self.kafka.clone().unwrap_or_default().settings()?,
             balancing: self.balancing.clone().unwrap_or_default().into_settings()?,
             archive: self.archive.as_ref().map(Archive::settings).transpose()?,
+            standby: self.standby.as_ref().map(Standby::settings).transpose()?,
             topic_defaults: self.defaults_for_brokers(),
             ..Default::default()
         };

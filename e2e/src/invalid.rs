@@ -130,6 +130,13 @@ pub fn cases() -> Vec<(String, &'static str)> {
         (cluster("other", "archive: {url: 's3://id:key@a'}"), "credentials belong in the Secret"),
         (cluster("other", "archive: {url: 's3://a', interval: 2h}"), "use 1s to 1h"),
         (cluster("other", "archive: {url: 's3://a', history: 5s}"), "use 10s to 365d"),
+        (cluster("other", "standby: {}"), "standby needs an archive"),
+        (cluster("o", "archive: {url: 's3://a'}, standby: {promote: 7}"), "own archive needs"),
+        (
+            cluster("o", "archive: {url: 's3://a'}, standby: {promote: final}"),
+            "final needs replaces",
+        ),
+        (cluster("o", "archive: {url: 's3://a'}, standby: {promote: now, replaces: c}"), "latest"),
         (cluster("other", "authorization: {sameNamespace: [Administer]}"), "use administrators"),
         (cluster("other", "disruptionBudget: {maxUnavailable: 2}"), "less than or equal to 1"),
         (cluster("other", "probes: {liveness: {failureThreshold: 1}}"), "or equal to 3"),

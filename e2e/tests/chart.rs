@@ -408,6 +408,7 @@ fn a_wrong_value_is_refused_with_its_path() {
         ("cluster.networkPolicy.form=x", "cluster.networkPolicy"),
         ("cluster.archive.secretName=bucket", "url"),
         ("cluster.archive.url=s3://a,cluster.archive.secret=b", "cluster.archive"),
+        ("cluster.standby.replace=c1", "cluster.standby"),
         ("logFormat=xml", "logFormat"),
         ("operator.logLevel=inof", "operator.logLevel"),
         ("security.mode=false", "security.mode"),

@@ -32,7 +32,7 @@ data:
         health.message = condition.message
         if condition.status == "True" then
           health.status = "Healthy"
-        elseif condition.reason == "ClusterHibernated" or condition.reason == "Expired" then
+        elseif condition.reason == "ClusterHibernated" or condition.reason == "ClusterStandby" or condition.reason == "Expired" then
           health.status = "Suspended"
         end
       end

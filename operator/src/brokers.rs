@@ -194,10 +194,10 @@ fn unreachable(address: &str, cause: impl ToString) -> BrokerError {
 fn refused(address: &str, status: Status) -> BrokerError {
     let transient =
         [Code::Unavailable, Code::Unknown, Code::Cancelled, Code::DeadlineExceeded, Code::Aborted];
-    if transient.contains(&status.code()) {
+    let reason = status.get_details_error_info().map_or(String::new(), |i| i.reason);
+    if transient.contains(&status.code()) && reason != crate::standby::REFUSAL {
         return unreachable(address, status.message());
     }
-    let reason = status.get_details_error_info().map_or(String::new(), |i| i.reason);
     if reason == "NOT_LEADER" || reason == "OVERLOADED" || status.code() == Code::Internal {
         return unreachable(address, status.message());
     }

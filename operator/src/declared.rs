@@ -18,6 +18,7 @@ use crate::locate::{
     hibernated, locate, locate_to_delete,
 };
 use crate::reason::Reason;
+use crate::standby;
 use crate::watched::Namespaced;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -44,6 +45,9 @@ const BUSY: Duration = Duration::from_secs(2);
 
 /// Reasons that last until somebody changes a resource. Helm, Flux and Argo CD then stop waiting.
 const LASTING: [Reason; 3] = [Reason::Invalid, Reason::Refused, Reason::Conflict];
+
+/// Reasons that end with a change of the resource or its cluster, which causes a reconciliation.
+const RESTING: [Reason; 3] = [Reason::Expired, Reason::ClusterHibernated, Reason::ClusterStandby];
 
 /// Response of the brokers to a change.
 pub type Applied = Result<tonic::Response<v1::ApplyResponse>, tonic::Status>;
@@ -369,9 +373,7 @@ async fn apply<K: Declared>(object: &K, context: &Context) -> Result<Action, Rec
         }
     }
     let is_settled = updates.iter().all(|update| match update.kind {
-        "Ready" => {
-            update.holds || matches!(update.reason, Reason::Expired | Reason::ClusterHibernated)
-        }
+        "Ready" => update.holds || RESTING.contains(&update.reason),
         "Degraded" => !update.holds,
         _ => true,
     });
@@ -436,6 +438,9 @@ async fn apply_to_cluster<K: Declared>(
     let address = &*located.address;
     let uid = object.uid().unwrap_or_default();
     let mut snapshot = brokers.snapshot(address).await.map_err(blocked)?;
+    if !K::GIVES_ACCESS {
+        standby::check_primary(&located.cluster, &snapshot)?;
+    }
     let level = object.level_needed();
     if snapshot.metadata.feature_level < level {
         let message = format!("the cluster needs feature level {level}; finalize its upgrade");
@@ -565,9 +570,28 @@ pub(crate) fn blocked(error: BrokerError) -> Blocked {
         }
         BrokerError::Refused { reason, .. } if reason == "DENIED" => Reason::AccessDenied,
         BrokerError::Refused { reason, .. } if reason == "SUBSCRIPTION_EXPIRED" => Reason::Expired,
+        BrokerError::Refused { reason, .. } if reason == standby::REFUSAL => Reason::ClusterStandby,
         BrokerError::Refused { .. } => Reason::Refused,
     };
     Blocked { reason, message: error.to_string() }
+}
+
+/// Returns the cluster of a resource if it cannot delete the object now: it is hibernated, or no
+/// primary.
+async fn deferring_cluster<K: Declared>(
+    object: &K,
+    context: &Context,
+) -> Option<Arc<StreamCluster>> {
+    let namespace = object.namespace().unwrap_or_default();
+    let asleep = hibernated(context, &namespace, object.cluster_ref());
+    if asleep.is_some() || K::GIVES_ACCESS {
+        return asleep;
+    }
+
+    let Located { cluster, address } = locate(context, &namespace, object.cluster_ref()).ok()?;
+    cluster.spec.archive.as_ref()?;
+    let snapshot = context.brokers.snapshot(&address).await.ok()?;
+    standby::check_primary(&cluster, &snapshot).is_err().then_some(cluster)
 }
 
 async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, ReconcileError> {
@@ -575,7 +599,7 @@ async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, 
     if object.annotations().contains_key(FORCE_DELETE) {
         return Ok(Action::await_change());
     }
-    if let Some(cluster) = hibernated(context, &namespace, object.cluster_ref()) {
+    if let Some(cluster) = deferring_cluster(object, context).await {
         if !K::GIVES_ACCESS
             && let Err(error) =
                 deferred::record(context, &cluster, &K::kind(&()), delete_request(object)).await

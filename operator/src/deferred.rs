@@ -1,6 +1,7 @@
-//! Deletions of topics, subscriptions and exchanges whose resources were deleted during a
-//! hibernation. A ConfigMap beside the StreamCluster keeps them, by the uid of the resource, until
-//! the brokers are back. Policies and users need no record, because `orphans` finds them.
+//! Deletions of topics, subscriptions and exchanges whose resources were deleted while their
+//! cluster was hibernated or no primary. A ConfigMap beside the StreamCluster keeps them, by the uid
+//! of the resource, until the brokers accept them. Policies and users need no record, because
+//! `orphans` finds them.
 
 use crate::cluster::names::{CLUSTER_LABEL, Names, data_metadata};
 use crate::context::Context;

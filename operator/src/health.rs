@@ -237,10 +237,15 @@ impl Health {
     }
 }
 
-/// Counts resources by their condition `Ready`. A hibernation is no fault, so its resources are
-/// left out.
+/// Counts resources by their condition `Ready`. A hibernation or a standby is no fault, so its
+/// resources are left out.
 pub fn by_ready<'a>(conditions: impl Iterator<Item = &'a [Condition]>, waiting: i64) -> Count {
-    let asleep = [Reason::Hibernating, Reason::Hibernated, Reason::ClusterHibernated];
+    let asleep = [
+        Reason::Hibernating,
+        Reason::Hibernated,
+        Reason::ClusterHibernated,
+        Reason::ClusterStandby,
+    ];
     let is_asleep = |c: &Condition| asleep.iter().any(|reason| reason.name() == c.reason);
     let awake = conditions.filter(|list| !list.iter().any(is_asleep));
     awake.fold(Count { waiting, ..Count::default() }, |count, list| match crate::conditions::holds(

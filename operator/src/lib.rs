@@ -29,6 +29,7 @@ pub mod retire;
 pub mod secrets;
 pub mod serve;
 pub mod signing_keys;
+mod standby;
 pub mod subscription;
 pub mod tokens;
 pub mod topic;

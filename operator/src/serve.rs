@@ -277,7 +277,10 @@ fn run_declared<K: Declared>(
     // Policies and users are many, and do not depend on the frequent changes of a cluster's status.
     let mut last = HashMap::new();
     let affected = move |cluster: StreamCluster| {
-        let now = cluster.status.as_ref().map(|s| (s.observed_generation, s.cluster_id.clone()));
+        let now = cluster.status.as_ref().map(|status| {
+            let role = status.archive.as_ref().and_then(|archive| archive.role.clone());
+            (status.observed_generation, status.cluster_id.clone(), role)
+        });
         let is_same =
             K::GIVES_ACCESS && last.insert(ObjectRef::from_obj(&cluster), now.clone()) == Some(now);
         stream::iter(if is_same { Vec::new() } else { affected_by(&store, &cluster) })

@@ -79,7 +79,7 @@ async fn delete<K: Declared>(
     if found.is_none_or(|found| found.owner_uid != uid) {
         return Ok(());
     }
-    let note = format!("{kind} {name} was deleted during a hibernation");
+    let note = format!("{kind} {name} was deleted while the cluster was hibernated or demoted");
     let request = v1::DeleteRequest { name, owner_uid: uid.to_owned(), release };
     brokers.call_at(&address, &address, |to| K::delete(to, request)).await?;
     brokers.forget(&address);

@@ -8,7 +8,7 @@ repeat. Without this, Helm 3 would drop a misspelled field with only a warning.
 {{- $security := .Values.security | default dict }}
 {{- range $group := list
   (dict "path" "cluster.spec" "schema" $spec "value" .Values.cluster.spec)
-  (dict "path" "cluster" "schema" $spec "value" (pick .Values.cluster "storage" "archive" "subscriptionDefaults" "networkPolicy" "resources" "services" "probes" "rollingUpdate" "disruptionBudget"))
+  (dict "path" "cluster" "schema" $spec "value" (pick .Values.cluster "storage" "archive" "standby" "subscriptionDefaults" "networkPolicy" "resources" "services" "probes" "rollingUpdate" "disruptionBudget"))
   (dict "path" "cluster" "schema" $spec.properties.placement "value" (pick .Values.cluster "nodeSelector" "tolerations"))
   (dict "path" "security" "schema" $spec "value" (omit $security "mode" "sameNamespace" "administrators" "declare"))
   (dict "path" "security" "schema" $spec.properties.authorization "value" (pick $security "administrators"))

@@ -69,7 +69,7 @@ subscriptionDefaults: {{- toYaml . | nindent 2 }}
 {{- with .Values.cluster.networkPolicy }}
 networkPolicy: {{- toYaml . | nindent 2 }}
 {{- end }}
-{{- range $field, $value := pick .Values.cluster "archive" "services" "probes" "rollingUpdate" "disruptionBudget" }}
+{{- range $field, $value := pick .Values.cluster "archive" "standby" "services" "probes" "rollingUpdate" "disruptionBudget" }}
 {{- with $value }}
 {{ $field }}: {{- toYaml . | nindent 2 }}
 {{- end }}

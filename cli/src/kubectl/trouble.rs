@@ -44,6 +44,7 @@ const INHERITED: &[Reason] = &[
     Reason::ClusterNotReady,
     Reason::ClusterUnreachable,
     Reason::ClusterHibernated,
+    Reason::ClusterStandby,
     Reason::Leaderless,
     Reason::UnderReplicated,
     Reason::Creating,

@@ -2,6 +2,7 @@
 
 use super::StreamClusterSpec;
 use super::metadata::check_map;
+use super::standby::StandbySource;
 use super::template::CONTAINER;
 use crate::wire::{Invalid, invalid};
 use crate::{DURATION_PATTERN, VALUE_CHARS_MAX};
@@ -14,7 +15,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use weir_security::settings;
 
-const SECRET_NAME_PATTERN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
+pub(super) const SECRET_NAME_PATTERN: &str = r"^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$";
+
+pub(super) fn url_rule() -> kube::core::Rule {
+    kube::core::Rule::new("self.matches('^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?]*)?|file:///[^?]*)$')")
+        .message("use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH; credentials belong in the Secret of secretName")
+}
 
 /// The bucket to which brokers upload the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
@@ -23,8 +29,7 @@ pub struct Archive {
     /// `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Each cluster needs its
     /// own. `file:///PATH` needs a volume that all brokers share, mounted with `template`.
     #[schemars(length(max = 1024))]
-    #[x_kube(validation = Rule::new("self.matches('^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?]*)?|file:///[^?]*)$')")
-        .message("use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH; credentials belong in the Secret of secretName"))]
+    #[x_kube(validation = url_rule())]
     pub url: String,
     /// Secret in the cluster's namespace whose keys become environment variables of the brokers,
     /// such as `AWS_ACCESS_KEY_ID` and `AWS_ENDPOINT_URL`. A change of its contents rolls the pods,
@@ -50,6 +55,10 @@ pub struct Archive {
     #[x_kube(validation = Rule::new("!self.matches('^[0-9]{1,6}(ms|s|m|h)$') || \
         duration(self) >= duration('10s') && duration(self) <= duration('8760h')").message("use 10s to 365d"))]
     pub history: Option<String>,
+    /// Refuse clients and write a final point, from which a standby takes over without loss. A
+    /// change needs no restart.
+    #[serde(default, skip_serializing_if = "settings::is_default")]
+    pub demoted: bool,
 }
 
 /// The archive as the controller reports it.
@@ -58,7 +67,16 @@ pub struct Archive {
 pub struct ArchiveStatus {
     /// URL that the brokers use.
     pub url: String,
-    /// Newest point of any kind.
+    /// `Primary`, `Standby`, `Demoted` or `Fenced`. Only a primary serves clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub role: Option<String>,
+    /// Id of the cluster that has written a standby's source: the value for `standby.replaces`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source_cluster_id: Option<String>,
+    /// True if the newest point is the last one of a demoted cluster.
+    #[serde(rename = "final", default, skip_serializing_if = "settings::is_default")]
+    pub is_final: bool,
+    /// Newest point of any kind; for a standby, the newest that it has copied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub newest: Option<ArchivePoint>,
     /// Newest point that shows all partitions at the same instant.
@@ -84,8 +102,8 @@ impl Archive {
         check_map(&self.service_account_annotations)
             .map_err(|why| invalid("spec.archive.serviceAccountAnnotations", why))?;
 
-        let Self { url, interval, history, .. } = self.clone();
-        let archive = settings::Archive { url, interval, history };
+        let Self { url, interval, history, demoted, .. } = self.clone();
+        let archive = settings::Archive { url, interval, history, demoted };
         archive.check().map_err(|why| invalid("spec.archive", why))?;
         Ok(archive)
     }
@@ -96,11 +114,25 @@ fn items(list: Option<&Value>) -> impl Iterator<Item = &Value> {
 }
 
 impl StreamClusterSpec {
-    /// Refuses an archive in a folder for which `template` mounts no volume. A broker's own volume
-    /// would be lost with the broker.
+    /// Returns the archive of another cluster that this one follows.
+    pub fn standby_source(&self) -> Option<&StandbySource> {
+        self.standby.as_ref()?.source.as_ref()
+    }
+
+    /// Refuses an archive or a source in a folder for which `template` mounts no volume. A broker's
+    /// own volume would be lost with the broker.
     pub fn validate_archive_volume(&self) -> Result<(), Invalid> {
-        let folder = self.archive.as_ref().and_then(|archive| archive.url.strip_prefix("file://"));
-        let Some(folder) = folder.map(Path::new) else { return Ok(()) };
+        if let Some(archive) = &self.archive {
+            self.validate_volume("spec.archive.url", &archive.url)?;
+        }
+        if let Some(source) = self.standby_source() {
+            self.validate_volume("spec.standby.source.url", &source.url)?;
+        }
+        Ok(())
+    }
+
+    fn validate_volume(&self, field: &'static str, url: &str) -> Result<(), Invalid> {
+        let Some(folder) = url.strip_prefix("file://").map(Path::new) else { return Ok(()) };
 
         let containers = self.template.as_ref().and_then(|pod| pod.spec.get("containers"));
         let broker = items(containers).find(|container| container["name"] == CONTAINER);
@@ -112,7 +144,7 @@ impl StreamClusterSpec {
         }
         let message = "the folder is on no shared volume; use a bucket, or mount a ReadWriteMany \
                        volume outside of /data in the container broker of spec.template";
-        Err(invalid("spec.archive.url", message))
+        Err(invalid(field, message))
     }
 }
 

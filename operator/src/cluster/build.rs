@@ -451,6 +451,7 @@ pub(super) mod tests {
             running: None,
             peers: pods,
             cluster_id: "c1".to_owned(),
+            replaced_cluster: None,
             template_storage,
             set: SetStep::Apply,
             disruption,

@@ -22,6 +22,7 @@ mod outage;
 mod owned;
 pub mod plan;
 mod queue;
+mod recovery;
 mod redundancy;
 mod repair;
 pub mod security;
@@ -37,6 +38,7 @@ use crate::brokers::BrokerError;
 use crate::conditions::{ConditionUpdate, merge, merge_known, own};
 use crate::context::Context;
 use crate::reason::{Blocked, Reason};
+use crate::standby;
 use crate::tokens::issuers;
 use crate::withdrawal;
 use build::Children;
@@ -136,10 +138,12 @@ async fn reconcile_once(
     let unwell = plan.conditions.iter().any(|c| c.kind == "Ready" && is_unwell(c));
     report(&context, &cluster, plan).await?;
     let mut deletes = false;
-    if let Some(snapshot) = snapshot.filter(|_| !cluster.spec.is_hibernated()) {
+    if let Some(snapshot) = snapshot.filter(|_| !cluster.spec.is_hibernated())
+        && standby::check_primary(&cluster, snapshot).is_ok()
+    {
         deletes =
             withdrawal::carry_out(&context, &cluster, snapshot).await.unwrap_or_else(|error| {
-                tracing::info!(%error, "cannot carry out the deletions of a hibernation; retrying");
+                tracing::info!(%error, "cannot carry out the deferred deletions; retrying");
                 true
             });
     }
@@ -179,6 +183,7 @@ async fn execute_plan(
     }
     let has_template = merge_template(cluster, &mut children, plan);
     security.add_archive_access(&mut children);
+    recovery::mark_pods(&mut children, plan.wanted.replaced_cluster.as_deref());
     if !children.allows_disruption() {
         let mut budget = children.budget.clone();
         budget.spec.get_or_insert_default().selector = Some(exemption::selector(names, exempt));
@@ -538,7 +543,7 @@ async fn report(
             written.push(update.reason);
         }
     }
-    if status.cluster_id.is_some() && before.cluster_id.is_none() {
+    if status.cluster_id.is_some() && status.cluster_id != before.cluster_id {
         let note = format!(
             "the brokers formed cluster {}",
             status.cluster_id.as_deref().unwrap_or_default()

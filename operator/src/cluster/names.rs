@@ -33,6 +33,8 @@ pub(super) const FILES_ANNOTATION: &str = "weir.dev/files";
 /// Annotation of a pod with the digest of its credentials for the archive. A process cannot reload
 /// its environment, so a new digest rolls the pods.
 pub const ACCESS_ANNOTATION: &str = "weir.dev/archive-access";
+/// Annotation of a pod with the id of the lost cluster in whose place its cluster was formed.
+pub(super) const REPLACED_ANNOTATION: &str = "weir.dev/replaced-cluster";
 /// Annotation of a volume claim whose broker a scale-down removes, with the id of its cluster.
 pub(super) const REMOVED_ANNOTATION: &str = "weir.dev/removed-from";
 /// Annotation of a volume claim whose broker is being replaced.

@@ -98,6 +98,7 @@ pub(super) async fn observe(
         template_observed: set.as_ref().is_some_and(seen::is_observed),
         image_applied: set.as_ref().and_then(seen::image) == Some(image),
         template_storage: set.as_ref().map(seen::storage),
+        replaced_cluster: seen::replaced_cluster(set.as_ref(), &list.items),
         pods: seen_pods,
         claims,
         events: Default::default(),

@@ -7,6 +7,8 @@ mod health;
 mod membership;
 #[cfg(test)]
 mod model;
+#[cfg(test)]
+mod recovery_tests;
 mod roll;
 mod steps;
 #[cfg(test)]
@@ -32,7 +34,7 @@ use super::network::external_addresses;
 use super::seen::Seen;
 use super::status::{colocated, members, memory_unlimited, moves, rebuilt, rolled_back};
 use super::storage::{self, SetStep};
-use super::{cause, data_loss, hibernation, lost, repair, upgrade};
+use super::{cause, data_loss, hibernation, lost, recovery, repair, upgrade};
 use crate::conditions::{ConditionUpdate, last_known};
 use crate::reason::{Blocked, Reason};
 use k8s_openapi::jiff::Timestamp;
@@ -46,6 +48,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let known_id = before.cluster_id.clone().unwrap_or_default();
     let snapshot = seen.snapshot.as_deref();
     let cluster_id = snapshot.map_or(known_id, |s| s.metadata.cluster_id.clone());
+    let forms_anew = recovery::forms_anew(spec, seen, &cluster_id);
     let had = seen.pods_wanted.unwrap_or(spec.brokers);
     let mut repair = repair::plan(spec, names, seen, now);
     let brokers = spec.brokers + i32::from(repair.has_spare);
@@ -54,6 +57,8 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         Some(snapshot) => scale(brokers, had, names, snapshot, &mut calls),
         // no cluster is known, but one may have been formed: pods may be added, but not removed
         None if cluster_id.is_empty() => spec.brokers.max(had).max(claims::retained(seen)),
+        // a cluster forms only if each of its peers has a pod
+        None if forms_anew => spec.brokers.max(had).max(known_brokers(&before, names)),
         None => had.max(known_brokers(&before, names)),
     };
     if let Some(snapshot) = snapshot {
@@ -72,7 +77,12 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         pods,
         running: None,
         peers: pods.max(spec.brokers),
-        cluster_id: cluster_id.clone(),
+        cluster_id: if forms_anew { String::new() } else { cluster_id.clone() },
+        replaced_cluster: if forms_anew {
+            Some(cluster_id.clone())
+        } else {
+            seen.replaced_cluster.clone()
+        },
         template_storage: seen.template_storage.clone().unwrap_or(volumes),
         set: storage::plan(&spec.storage, seen),
         disruption: Disruption::default(),
@@ -96,13 +106,16 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let allows_evictions = spec.disruption_budget.max_unavailable != Some(0);
     let exempt = exemption(seen, now).filter(|_| allows_evictions && !replaces);
     let disruption = if allows_evictions && exempt.is_none() {
-        disruption(names, seen, pods, &wanted.cluster_id, replaces, now)
+        disruption(names, seen, pods, &cluster_id, replaces, now)
     } else {
         Disruption::default()
     };
     let wanted = Wanted { disruption, exempt, ..wanted };
 
-    let rebuilt = snapshot.map(|s| rebuilt(&before.members, s)).unwrap_or_default();
+    let is_successor = before.cluster_id.as_ref().is_some_and(|id| *id != cluster_id);
+    let rebuilt = snapshot.filter(|_| !is_successor).map(|s| rebuilt(&before.members, s));
+    let rebuilt = rebuilt.unwrap_or_default();
+    let recovery_obstacle = recovery::obstacle(spec, seen, &cluster_id);
     let moving = snapshot.map(|s| moves(s, names)).unwrap_or_default();
     let mut conditions = conditions(&health, spec.brokers, seen, &moving, &roll);
     let cause = cause::first(names, seen, pods).or_else(|| cause::terminating(seen, now));
@@ -164,6 +177,9 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     running.into_iter().for_each(|update| plan.set_condition(update));
     refused.iter().for_each(|update| plan.report_blocked(update.reason, &update.message));
     lost.refusal.iter().for_each(|why| plan.report_blocked(Reason::RepairWaits, why));
+    if let Some(why) = recovery_obstacle {
+        plan.report_blocked(Reason::PromotionRefused, &why);
+    }
     if spec.is_hibernated() {
         hibernate(&mut plan, &spec.storage, names, seen, now);
     }

@@ -2,7 +2,8 @@
 
 use super::names::{
     ACCESS_ANNOTATION, CONTAINER, FILES_ANNOTATION, FILES_VOLUME, LOST_ANNOTATION, Names,
-    OUTDATED_ANNOTATION, REMOVED_ANNOTATION, REPLACEMENT_ANNOTATION, STORAGE_ANNOTATION,
+    OUTDATED_ANNOTATION, REMOVED_ANNOTATION, REPLACED_ANNOTATION, REPLACEMENT_ANNOTATION,
+    STORAGE_ANNOTATION,
 };
 use crate::brokers::ClusterSnapshot;
 use crate::reason::Blocked;
@@ -168,6 +169,8 @@ pub struct Seen {
     pub image_applied: bool,
     /// Volumes in the template of the StatefulSet, if it exists.
     pub template_storage: Option<Storage>,
+    /// Id of the lost cluster that the newest template names.
+    pub replaced_cluster: Option<String>,
     /// Pods of the brokers.
     pub pods: Vec<PodSeen>,
     /// Volume claims of the brokers, by ordinal.
@@ -409,6 +412,16 @@ pub fn owns_claims(set: &StatefulSet) -> bool {
 pub fn predates_security(set: &StatefulSet) -> bool {
     let volumes = set.spec.as_ref().and_then(|s| s.template.spec.as_ref()?.volumes.as_ref());
     volumes.into_iter().flatten().all(|volume| volume.name != FILES_VOLUME)
+}
+
+/// Returns the id of the lost cluster that the template names. The pods remember it while their
+/// StatefulSet is being replaced.
+pub(super) fn replaced_cluster(set: Option<&StatefulSet>, pods: &[Pod]) -> Option<String> {
+    let named = |pod: &ObjectMeta| pod.annotations.as_ref()?.get(REPLACED_ANNOTATION).cloned();
+    match set {
+        Some(set) => named(set.spec.as_ref()?.template.metadata.as_ref()?),
+        None => pods.iter().find_map(|pod| named(&pod.metadata)),
+    }
 }
 
 /// Returns the image of the brokers in the newest template.

@@ -78,6 +78,21 @@ async fn a_new_or_rotated_secret_rolls_the_pods_and_a_missing_one_changes_nothin
 }
 
 #[tokio::test]
+async fn a_promotion_and_a_demotion_reach_the_brokers_without_a_roll() {
+    let world = with_archive(levels::ARCHIVE, json!({"url": URL})).await;
+    let before = uids(&world);
+
+    world.server.change_spec(CLUSTER, "archive", json!({"url": URL, "demoted": true}));
+    world.server.change_spec(CLUSTER, "standby", json!({"promote": 7, "replaces": "c"}));
+    settle(&world).await;
+
+    let loaded = world.brokers.state().ports.loaded["default-broker-0"].settings.clone();
+    assert!(loaded.archive.unwrap().demoted);
+    assert_eq!(loaded.standby.unwrap().replaces.as_deref(), Some("c"));
+    assert_eq!(uids(&world), before);
+}
+
+#[tokio::test]
 async fn brokers_get_no_archive_that_they_cannot_use() {
     for (level, url, expected) in [
         (levels::QUEUES, URL, "FeatureLevelTooLow"),

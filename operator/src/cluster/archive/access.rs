@@ -4,11 +4,15 @@ use crate::cluster::build::Children;
 use crate::cluster::names::{ACCESS_ANNOTATION, CONTAINER};
 use crate::cluster::network;
 use k8s_openapi::api::core::v1::{EnvFromSource, Secret, SecretEnvSource};
+use k8s_openapi::api::networking::v1::NetworkPolicyEgressRule;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use tonic::transport::Uri;
 use weir_crds::cluster::archive::Archive;
+use weir_crds::cluster::standby::StandbySource;
 
+/// Beginning of the variables with which a standby reaches its source.
+const SOURCE_PREFIX: &str = "WEIR_SOURCE_";
 /// Parts of the names of the variables that contain the address of a store or of a proxy.
 const ADDRESS_VARIABLES: [&str; 4] = ["ENDPOINT", "BASE_URL", "CONNECTION_STRING", "PROXY"];
 /// Variables with which a broker asks no agent on its node for credentials.
@@ -33,6 +37,14 @@ pub(in crate::cluster) struct Access {
     /// Ports of the addresses in the Secret.
     ports: BTreeSet<u16>,
     has_key: bool,
+    /// What a standby needs for a source with a Secret of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<Box<Access>>,
+}
+
+fn digest(contents: &serde_json::Value) -> String {
+    let hash = ring::digest::digest(&ring::digest::SHA256, contents.to_string().as_bytes());
+    hex::encode(&hash.as_ref()[..10])
 }
 
 fn ports_in(value: &[u8]) -> Vec<u16> {
@@ -51,9 +63,7 @@ impl Access {
         let digest = (secret.is_some() || !annotations.is_empty()).then(|| {
             // With the uid, those who may read only pods cannot test guesses of a password.
             let contents = secret.map(|secret| (&secret.metadata.uid, &secret.data));
-            let all = serde_json::json!([archive.secret_name, contents, annotations]).to_string();
-            let hash = ring::digest::digest(&ring::digest::SHA256, all.as_bytes());
-            hex::encode(&hash.as_ref()[..10])
+            digest(&serde_json::json!([archive.secret_name, contents, annotations]))
         });
 
         let mut access =
@@ -68,9 +78,23 @@ impl Access {
         access
     }
 
+    /// Adds the Secret of a standby's source.
+    pub(in crate::cluster) fn with_source(self, name: &str, secret: &Secret) -> Self {
+        let named = Archive { secret_name: Some(name.to_owned()), ..Archive::default() };
+        let source = Self::new(&named, Some(secret));
+
+        let digest = Some(digest(&serde_json::json!([self.digest, source.digest])));
+        Self { digest, source: Some(Box::new(source)), ..self }
+    }
+
     /// Adds the access to the objects of a cluster. `spec.template` must be merged before, because
     /// it replaces `envFrom`.
-    pub(in crate::cluster) fn add_to(&self, children: &mut Children, archive: &Archive) {
+    pub(in crate::cluster) fn add_to(
+        &self,
+        children: &mut Children,
+        archive: &Archive,
+        source: Option<&StandbySource>,
+    ) {
         for (key, value) in archive.service_account_annotations.clone() {
             children.account.metadata.annotations.get_or_insert_default().insert(key, value);
         }
@@ -82,25 +106,40 @@ impl Access {
             annotations.insert(ACCESS_ANNOTATION.to_owned(), digest.clone());
         }
         let mut containers = pod.spec.iter_mut().flat_map(|pod| &mut pod.containers);
-        if let Some(name) = self.secret_name.clone()
-            && let Some(broker) = containers.find(|container| container.name == CONTAINER)
-        {
-            // A broker must start, and serve, also while the Secret is missing.
-            let secret_ref = Some(SecretEnvSource { name, optional: Some(true) });
-            let source = EnvFromSource { secret_ref, ..Default::default() };
-            broker.env_from.get_or_insert_default().push(source);
+        if let Some(broker) = containers.find(|container| container.name == CONTAINER) {
+            let of_source = self.source.as_ref().and_then(|it| it.variables(Some(SOURCE_PREFIX)));
+            for variables in self.variables(None).into_iter().chain(of_source) {
+                broker.env_from.get_or_insert_default().push(variables);
+            }
         }
 
-        let agents: &[_] = match archive.url.split_once("://") {
-            Some(("file", _)) => return, // the node mounts the volume
+        let mut rules = self.egress(&archive.url);
+        if let Some(source) = source {
+            let mut further = self.source.as_deref().unwrap_or(self).egress(&source.url);
+            further.retain(|rule| !rules.contains(rule));
+            rules.extend(further);
+        }
+        let policy = children.policy.as_mut().and_then(|policy| policy.spec.as_mut());
+        if let Some(egress) = policy.and_then(|policy| policy.egress.as_mut()) {
+            egress.extend(rules);
+        }
+    }
+
+    fn variables(&self, prefix: Option<&str>) -> Option<EnvFromSource> {
+        // A broker must start, and serve, also while the Secret is missing.
+        let secret = SecretEnvSource { name: self.secret_name.clone()?, optional: Some(true) };
+        let prefix = prefix.map(str::to_owned);
+        Some(EnvFromSource { secret_ref: Some(secret), prefix, ..Default::default() })
+    }
+
+    fn egress(&self, url: &str) -> Vec<NetworkPolicyEgressRule> {
+        let agents: &[_] = match url.split_once("://") {
+            Some(("file", _)) => return Vec::new(), // the node mounts the volume
             Some(("s3", _)) if !self.has_key => &EKS_AGENT,
             Some(("gs", _)) if !self.has_key => &GKE_AGENT,
             _ => &[],
         };
-        let policy = children.policy.as_mut().and_then(|policy| policy.spec.as_mut());
-        if let Some(egress) = policy.and_then(|policy| policy.egress.as_mut()) {
-            egress.extend(network::bucket_egress(&self.ports, agents));
-        }
+        network::bucket_egress(&self.ports, agents)
     }
 }
 
@@ -119,7 +158,7 @@ mod tests {
         let secret = archive.secret_name.is_some().then_some(&secret);
 
         let mut children = built(spec("{}"));
-        Access::new(&archive, secret).add_to(&mut children, &archive);
+        Access::new(&archive, secret).add_to(&mut children, &archive, None);
         children
     }
 
@@ -157,5 +196,26 @@ mod tests {
         let gke = children("url: gs://a", &[]);
         assert!(added_egress(&gke).to_string().contains("169.254.169.254/"));
         assert_eq!(gke.brokers, built(spec("{}")).brokers);
+    }
+
+    #[test]
+    fn the_secret_of_a_source_has_a_prefix_a_route_and_a_part_in_the_digest() {
+        let archive = Archive { url: "file:///a".into(), ..Default::default() };
+        let source = StandbySource { url: "s3://west".into(), secret_name: Some("west".into()) };
+        let access = |endpoint: &str| {
+            let data = [("AWS_ENDPOINT_URL".to_owned(), ByteString(endpoint.into()))];
+            let secret = Secret { data: Some(data.into()), ..Default::default() };
+            Access::new(&archive, None).with_source("west", &secret)
+        };
+        assert_ne!(access("http://a:9000").digest, access("http://b:9000").digest);
+
+        let mut children = built(spec("{}"));
+        access("http://a:9000").add_to(&mut children, &archive, Some(&source));
+        let set = json!(children.brokers);
+        assert_eq!(
+            set["spec"]["template"]["spec"]["containers"][0]["envFrom"],
+            json!([{"prefix": "WEIR_SOURCE_", "secretRef": {"name": "west", "optional": true}}])
+        );
+        assert_eq!(added_egress(&children)[0]["ports"][1]["port"], 9000);
     }
 }

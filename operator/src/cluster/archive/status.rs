@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use weir_crds::StreamCluster;
 use weir_crds::cluster::archive::{ArchivePoint, ArchiveStatus};
-use weir_proto::v1::{self, ArchiveState};
+use weir_proto::v1::{self, ArchiveRole, ArchiveState};
 
 pub(in crate::cluster) const CONDITION: &str = "Archiving";
 
@@ -44,8 +44,21 @@ pub(in crate::cluster) fn report(
 
     let before = cluster.status.as_ref();
     let old_status = before.and_then(|status| status.archive.clone());
-    let old_status = old_status.filter(|status| is_wanted(&status.url));
+    let old_id = before.and_then(|status| status.cluster_id.as_ref());
+    let new_id = seen.snapshot.as_ref().map(|snapshot| &snapshot.metadata.cluster_id);
+    let is_same_cluster = old_id.zip(new_id).is_none_or(|(old, new)| old == new);
+    let old_status = old_status.filter(|status| is_same_cluster && is_wanted(&status.url));
     let Some((reported, _)) = known else { return (old_status, Some(condition)) };
+
+    let new_status = ArchiveStatus {
+        url: reported.url.clone(),
+        role: role(reported.role()).map(str::to_owned),
+        source_cluster_id: Some(reported.source_cluster_id.clone()).filter(|id| !id.is_empty()),
+        is_final: reported.is_final,
+        newest: reported.newest.as_ref().map(point),
+        newest_exact: reported.newest_exact.as_ref().map(point),
+        measured_at: time(now.as_second()),
+    };
 
     let mut old_conditions = before.into_iter().flat_map(|status| &status.conditions);
     let unchanged = old_conditions.find(|old| {
@@ -54,19 +67,29 @@ pub(in crate::cluster) fn report(
             && old.observed_generation == cluster.metadata.generation
     });
     if let (Some(old), Some(status)) = (unchanged, old_status)
+        && differ_only_in_points(&status, &new_status)
         && (0..REFRESH_SECONDS).contains(&(now.as_second() - status.measured_at.0.as_second()))
     {
         condition.message.clone_from(&old.message);
         return (Some(status), Some(condition));
     }
+    (Some(new_status), Some(condition))
+}
 
-    let status = ArchiveStatus {
-        url: reported.url.clone(),
-        newest: reported.newest.as_ref().map(point),
-        newest_exact: reported.newest_exact.as_ref().map(point),
-        measured_at: time(now.as_second()),
-    };
-    (Some(status), Some(condition))
+fn differ_only_in_points(old: &ArchiveStatus, new: &ArchiveStatus) -> bool {
+    old.role == new.role
+        && old.source_cluster_id == new.source_cluster_id
+        && old.is_final == new.is_final
+}
+
+fn role(role: ArchiveRole) -> Option<&'static str> {
+    match role {
+        ArchiveRole::Unspecified => None,
+        ArchiveRole::Primary => Some("Primary"),
+        ArchiveRole::Standby => Some("Standby"),
+        ArchiveRole::Demoted => Some("Demoted"),
+        ArchiveRole::Fenced => Some("Fenced"),
+    }
 }
 
 fn reason(state: ArchiveState) -> Option<Reason> {
@@ -79,6 +102,8 @@ fn reason(state: ArchiveState) -> Option<Reason> {
         ArchiveState::BucketUnsuitable => Reason::BucketUnsuitable,
         ArchiveState::ArchiveInUse => Reason::ArchiveInUse,
         ArchiveState::Fenced => Reason::Fenced,
+        ArchiveState::PromotionRefused => Reason::PromotionRefused,
+        ArchiveState::SourceNotFenced => Reason::SourceNotFenced,
     })
 }
 
@@ -100,14 +125,19 @@ mod tests {
     /// Writes the status for a report whose point and message are those of this second. Returns the
     /// condition and the number of the point.
     fn shown(cluster: &mut StreamCluster, second: i64, state: ArchiveState) -> String {
-        let mut snapshot = ClusterSnapshot::default();
-        snapshot.metadata.archive = Some(v1::ArchiveStatus {
+        let reported = v1::ArchiveStatus {
             url: "s3://a".into(),
             state: state.into(),
             message: format!("at {second}"),
             newest: Some(v1::ArchivePoint { number: second as u64, time_ms: 0 }),
-            newest_exact: None,
-        });
+            ..Default::default()
+        };
+        write(cluster, second, reported)
+    }
+
+    fn write(cluster: &mut StreamCluster, second: i64, reported: v1::ArchiveStatus) -> String {
+        let mut snapshot = ClusterSnapshot::default();
+        snapshot.metadata.archive = Some(reported);
         let seen = Seen { snapshot: Some(snapshot.into()), ..Default::default() };
         let now = time(second).0;
         let (archive, condition) = report(cluster, &seen, None, now);
@@ -134,6 +164,37 @@ mod tests {
             let shown = shown(&mut cluster, second, state);
             assert!(shown.starts_with(expected), "{shown}");
         }
+    }
+
+    #[test]
+    fn a_new_role_and_a_final_point_are_written_at_once() {
+        let mut cluster = StreamCluster::new("default", spec("archive: {url: 's3://a'}"));
+        for (role, is_final, expected) in [
+            (ArchiveRole::Primary, false, "Primary"),
+            (ArchiveRole::Demoted, false, "Demoted"),
+            (ArchiveRole::Demoted, true, "Demoted"),
+        ] {
+            let reported = v1::ArchiveStatus {
+                url: "s3://a".into(),
+                state: ArchiveState::Current.into(),
+                role: role.into(),
+                is_final,
+                ..Default::default()
+            };
+            write(&mut cluster, 0, reported);
+
+            let status = cluster.status.clone().unwrap().archive.unwrap();
+            assert_eq!((status.role.as_deref(), status.is_final), (Some(expected), is_final));
+        }
+    }
+
+    #[test]
+    fn the_points_of_a_lost_cluster_are_not_shown_for_its_successor() {
+        let mut cluster = StreamCluster::new("default", spec("archive: {url: 's3://a'}"));
+        shown(&mut cluster, 0, ArchiveState::Current);
+        cluster.status.as_mut().unwrap().cluster_id = Some("lost".into());
+        let shown = shown(&mut cluster, 1, ArchiveState::Unspecified);
+        assert!(shown.starts_with("Unknown NotReported None"), "{shown}");
     }
 
     #[test]

@@ -20,6 +20,8 @@ pub struct Wanted {
     pub peers: i32,
     /// Id of the cluster that brokers join; empty before it is formed.
     pub cluster_id: String,
+    /// Id of the lost cluster in whose place the brokers form or have formed theirs.
+    pub replaced_cluster: Option<String>,
     /// Volumes in the template; existing claims are enlarged separately.
     pub template_storage: Storage,
     /// Next step for the StatefulSet.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use weir_crds::StreamClusterSpec;
 use weir_proto::v1;
 
-const NAMES: fn() -> Names = || Names::new("shop", "default");
+pub(super) const NAMES: fn() -> Names = || Names::new("shop", "default");
 
 fn cluster(brokers: i32) -> StreamCluster {
     StreamCluster::new("default", StreamClusterSpec { brokers, ..Default::default() })
@@ -27,7 +27,7 @@ fn pods(count: i32) -> Vec<PodSeen> {
 }
 
 /// `count` brokers with ids that are not their ordinals, and one partition on the first three.
-fn snapshot(count: i32) -> ClusterSnapshot {
+pub(super) fn snapshot(count: i32) -> ClusterSnapshot {
     let broker = |o: i32| v1::Broker {
         id: 10 + o as u64,
         name: NAMES().broker(o),
@@ -58,7 +58,7 @@ fn snapshot(count: i32) -> ClusterSnapshot {
     ClusterSnapshot { metadata, statuses: [(7, status)].into(), ..Default::default() }
 }
 
-fn seen(count: i32, snapshot: ClusterSnapshot) -> Seen {
+pub(super) fn seen(count: i32, snapshot: ClusterSnapshot) -> Seen {
     Seen {
         pods_wanted: Some(count),
         template_observed: true,

@@ -1,4 +1,5 @@
-//! Reads the Secret of the archive, and decides when `spec.archive` reaches the brokers.
+//! Reads the Secrets of the archive and of a standby's source, and decides when `spec.archive` and
+//! `spec.standby` reach the brokers.
 
 use super::{Security, read_secret};
 use crate::cluster::ClusterError;
@@ -7,6 +8,7 @@ use crate::cluster::build::Children;
 use crate::cluster::plan::Plan;
 use crate::cluster::seen::Seen;
 use crate::reason::{Blocked, Reason};
+use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
 use weir_proto::levels;
 
@@ -14,24 +16,46 @@ use weir_proto::levels;
 const LEVEL: u32 = levels::SAFEGUARDS;
 
 impl Security<'_> {
-    /// Updates the pods' access to the bucket, unless the Secret is missing.
-    pub(super) async fn read_archive_secret(&mut self) -> Result<(), ClusterError> {
-        let archive = self.cluster.spec.archive.clone().unwrap_or_default();
-        let mut secret = None;
-        if let Some(name) = &archive.secret_name {
-            secret = read_secret(self.context, self.names, name).await?;
-            self.lacks_archive_secret = secret.is_none();
+    /// Updates the pods' access to the buckets, unless a Secret is missing.
+    pub(super) async fn read_archive_secrets(&mut self) -> Result<(), ClusterError> {
+        let spec = &self.cluster.spec;
+        let archive = spec.archive.clone().unwrap_or_default();
+        let source_name = spec.standby_source().and_then(|source| source.secret_name.clone());
+
+        let own = self.read_bucket_secret(archive.secret_name.as_deref()).await?;
+        let of_source = self.read_bucket_secret(source_name.as_deref()).await?;
+        if self.missing_bucket_secret.is_some() {
+            return Ok(());
         }
-        if !self.lacks_archive_secret {
-            self.stored.state.archive_access = Access::new(&archive, secret.as_ref());
+
+        let mut access = Access::new(&archive, own.as_ref());
+        if let Some((name, secret)) = source_name.zip(of_source) {
+            access = access.with_source(&name, &secret);
         }
+        self.stored.state.archive_access = access;
         Ok(())
+    }
+
+    async fn read_bucket_secret(
+        &mut self,
+        name: Option<&str>,
+    ) -> Result<Option<Secret>, ClusterError> {
+        let Some(name) = name else { return Ok(None) };
+        let secret = read_secret(self.context, self.names, name).await?;
+        if secret.is_none() {
+            self.missing_bucket_secret.get_or_insert_with(|| name.to_owned());
+        }
+        Ok(secret)
     }
 
     /// Adds the access to the bucket to the objects of the cluster.
     pub(in crate::cluster) fn add_archive_access(&self, children: &mut Children) {
         if let Some(archive) = &self.cluster.spec.archive {
-            self.stored.state.archive_access.add_to(children, archive);
+            self.stored.state.archive_access.add_to(
+                children,
+                archive,
+                self.cluster.spec.standby_source(),
+            );
         }
     }
 
@@ -45,11 +69,18 @@ impl Security<'_> {
 
     /// Returns true if all brokers can use the archive of the spec. A broker without the Secret's
     /// variables would look for the bucket in another store, and with the identity of its node.
-    pub(super) fn may_change_archive(&self, seen: &Seen, feature_level: Option<u32>) -> bool {
+    pub(super) fn may_change_archive(&self, seen: &Seen, plan: &Plan) -> bool {
+        let feature_level = plan.status.feature_level;
+        if self.archive_obstacle(feature_level).is_some() {
+            return false;
+        }
+        // A standby must be one from its first moment, or a client could create a topic in it.
+        if self.cluster.spec.standby.is_some() && plan.wanted.cluster_id.is_empty() {
+            return true;
+        }
+
         let digest = &self.stored.state.archive_access.digest;
-        feature_level.is_some()
-            && self.archive_obstacle(feature_level).is_none()
-            && seen.pods.iter().all(|pod| pod.archive_access == *digest)
+        feature_level.is_some() && seen.pods.iter().all(|pod| pod.archive_access == *digest)
     }
 
     fn archive_obstacle(&self, feature_level: Option<u32>) -> Option<Blocked> {
@@ -57,8 +88,7 @@ impl Security<'_> {
         if let Err(invalid) = spec.validate_archive_volume() {
             return Some(invalid.into());
         }
-        if self.lacks_archive_secret {
-            let name = spec.archive.as_ref()?.secret_name.as_ref()?;
+        if let Some(name) = &self.missing_bucket_secret {
             let message = format!(
                 "Secret {name} not found; create it. Running brokers keep their credentials until \
                  they restart"

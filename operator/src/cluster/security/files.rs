@@ -5,6 +5,7 @@ use super::plan::{INTERNAL_LIFETIME, Input, Plan, RENEW, ROTATE_NOW, trust_domai
 use super::state::{
     Copied, Files, INTERNAL_BUNDLE, SERVING_BUNDLE, file, identity, insert_identity,
 };
+use crate::cluster::archive;
 use crate::cluster::names::{METRICS_TLS_PORT, Names, SETTINGS_FILE};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -124,7 +125,7 @@ impl Plan {
         }
         if settings.archive.is_some() && !input.may_change_archive {
             let written = serde_yaml_ng::from_str::<settings::Settings>(file(&old, SETTINGS_FILE));
-            settings.archive = written.ok().and_then(|written| written.archive);
+            archive::keep_buckets(&mut settings, written.unwrap_or_default());
         }
         settings.client_certificates = self.copy_client_cas(input, &old);
         settings.internal = Some(Internal {

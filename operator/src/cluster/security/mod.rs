@@ -49,8 +49,8 @@ pub(super) struct Security<'a> {
     /// The operator's Secrets as they were read, by name.
     secrets: BTreeMap<String, Secret>,
     bundle: Option<ConfigMap>,
-    /// The Secret that the archive names does not exist.
-    lacks_archive_secret: bool,
+    /// Name of a Secret of the archive or of a standby's source that does not exist.
+    missing_bucket_secret: Option<String>,
 }
 
 fn blocked(reason: Reason, message: String) -> ClusterError {
@@ -115,10 +115,10 @@ impl<'a> Security<'a> {
             stored,
             secrets,
             bundle,
-            lacks_archive_secret: false,
+            missing_bucket_secret: None,
         };
         this.connect(&this.stored.internal(now_ms())?, this.stored.state.mode)?;
-        this.read_archive_secret().await?;
+        this.read_archive_secrets().await?;
         Ok(this)
     }
 
@@ -158,7 +158,7 @@ impl<'a> Security<'a> {
             reports: &seen.reports,
             sources: self.read_sources().await?,
             feature_level: outer.status.feature_level,
-            may_change_archive: self.may_change_archive(seen, outer.status.feature_level),
+            may_change_archive: self.may_change_archive(seen, outer),
             now_ms: now_ms(),
         };
         let before = &self.listeners_before;

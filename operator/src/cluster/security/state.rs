@@ -11,6 +11,7 @@ use weir_crds::cluster::archive::Archive;
 use weir_crds::cluster::balancing::Balancing;
 use weir_crds::cluster::listeners::{Listener, Tls};
 use weir_crds::cluster::metadata::{Metadata, Services};
+use weir_crds::cluster::standby::Standby;
 use weir_crds::cluster::{Kafka, Storage};
 use weir_crds::{Invalid, StreamCluster, StreamClusterSpec};
 use weir_security::settings::{
@@ -99,6 +100,8 @@ pub(super) struct Accepted {
     balancing: Option<Balancing>,
     #[serde(skip_serializing_if = "Option::is_none")]
     archive: Option<Archive>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standby: Option<Standby>,
     #[serde(skip_serializing_if = "is_default")]
     services: Services,
     #[serde(skip_serializing_if = "is_default")]
@@ -120,6 +123,7 @@ impl Accepted {
             kafka: self.kafka,
             balancing: self.balancing,
             archive: self.archive,
+            standby: self.standby,
             services: self.services,
             storage: Storage { metadata: self.claims, ..spec.storage.clone() },
             ..spec.clone()
@@ -176,6 +180,7 @@ impl State {
                 kafka: spec.kafka.clone(),
                 balancing: spec.balancing.clone(),
                 archive: spec.archive.clone(),
+                standby: spec.standby.clone(),
                 services: spec.services.clone(),
                 claims: spec.storage.metadata.clone(),
             },

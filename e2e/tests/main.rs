@@ -19,4 +19,5 @@ mod repair;
 mod resource_remedies;
 mod scale;
 mod schema;
+mod standby;
 mod tools;

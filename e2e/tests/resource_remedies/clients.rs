@@ -46,7 +46,7 @@ impl Site {
         metric(&self.broker_ip().await?, name, label).await
     }
 
-    pub(super) async fn published_ca(&self) -> Result<String> {
+    pub(crate) async fn published_ca(&self) -> Result<String> {
         let map = self.get("ConfigMap/weir-default-ca").await?;
         Ok(map["data"]["ca.crt"].as_str().context("a CA")?.to_owned())
     }

@@ -13,7 +13,7 @@ mod objects;
 mod operator;
 mod preload;
 mod secrets;
-mod site;
+pub(crate) mod site;
 mod subscriptions;
 mod tokens;
 mod upgrades;

@@ -26,13 +26,13 @@ impl Site {
         (Api::namespaced_with(self.k.client.clone(), self.namespace, &kind), name)
     }
 
-    pub(super) async fn get(&self, object: &str) -> Result<Value> {
+    pub(crate) async fn get(&self, object: &str) -> Result<Value> {
         let (api, name) = self.api(object);
         Ok(json!(api.get(name).await?))
     }
 
     /// Applies an object with these top-level fields.
-    pub(super) async fn apply(&self, object: &str, mut fields: Value) -> Result<()> {
+    pub(crate) async fn apply(&self, object: &str, mut fields: Value) -> Result<()> {
         let (kind, name) = parse(object);
         fields["apiVersion"] = json!(kind.api_version);
         fields["kind"] = json!(kind.kind);
@@ -40,12 +40,12 @@ impl Site {
         Ok(weir_e2e::apply(&self.k.client, self.namespace, &fields.to_string()).await?)
     }
 
-    pub(super) async fn declare(&self, object: &str, spec: Value) -> Result<()> {
+    pub(crate) async fn declare(&self, object: &str, spec: Value) -> Result<()> {
         self.apply(object, json!({"spec": spec})).await
     }
 
     /// Merges fields into a spec.
-    pub(super) async fn change(&self, object: &str, spec: Value) -> Result<()> {
+    pub(crate) async fn change(&self, object: &str, spec: Value) -> Result<()> {
         let (api, name) = self.api(object);
         api.patch(name, &Default::default(), &Patch::Merge(json!({"spec": spec}))).await?;
         Ok(())
@@ -76,7 +76,7 @@ impl Site {
     }
 
     /// Waits until a condition has this reason, and returns its message.
-    pub(super) async fn shows(&self, object: &str, reason: &str) -> Result<String> {
+    pub(crate) async fn shows(&self, object: &str, reason: &str) -> Result<String> {
         let message = until(&format!("{object} shows {reason}"), async || {
             let all = self.conditions(object).await?;
             let found = all.iter().find(|condition| condition["reason"] == reason);
@@ -98,7 +98,7 @@ impl Site {
         .await
     }
 
-    pub(super) async fn ready(&self, object: &str) -> Result<()> {
+    pub(crate) async fn ready(&self, object: &str) -> Result<()> {
         self.holds(object, "Ready").await
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use weir_e2e::{Kubernetes, LONG, NAMESPACE, shell, tool};
 use weir_harness::try_eventually;
 
-pub(super) const CLUSTER: &str = "StreamCluster/default";
+pub(crate) const CLUSTER: &str = "StreamCluster/default";
 pub(super) const BROKER: &str = "Pod/default-broker-0";
 pub(super) const ORDERS: &str = "Topic/orders";
 
@@ -16,7 +16,7 @@ pub(super) const ORDERS: &str = "Topic/orders";
 pub(super) const MESSAGES: &str = "first\nsecond\nthird\n";
 
 /// The ServiceAccount that administers the cluster of its namespace.
-pub(super) const ADMINISTRATOR: &str = "ops";
+pub(crate) const ADMINISTRATOR: &str = "ops";
 
 const VALUES: [&str; 8] = [
     "operator.replicas=1",
@@ -31,7 +31,7 @@ const VALUES: [&str; 8] = [
 
 /// Repeats an attempt until it succeeds. It pauses longer than the harness, because many attempts
 /// start programs.
-pub(super) async fn until<T>(what: &str, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+pub(crate) async fn until<T>(what: &str, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
     let paced = async || {
         let result = attempt().await;
         if result.is_err() {
@@ -43,9 +43,9 @@ pub(super) async fn until<T>(what: &str, attempt: impl AsyncFn() -> Result<T>) -
 }
 
 /// A namespace. It is deleted with this value, unless it is that of the chart.
-pub(super) struct Site {
-    pub(super) k: Rc<Kubernetes>,
-    pub(super) namespace: &'static str,
+pub(crate) struct Site {
+    pub(crate) k: Rc<Kubernetes>,
+    pub(crate) namespace: &'static str,
 }
 
 impl Site {
@@ -56,6 +56,13 @@ impl Site {
         if k.cluster().await.is_err() {
             k.install(None, &[])?;
         }
+        Self::create(Rc::new(k), namespace).await
+    }
+
+    /// Creates a namespace without a cluster, for a suite that needs none of the chart either.
+    pub(crate) async fn beside_operator(namespace: &'static str) -> Result<Self> {
+        let k = Kubernetes::connect().await?;
+        k.install(None, &["operator.replicas=1", "cluster.create=false"])?;
         Self::create(Rc::new(k), namespace).await
     }
 
@@ -78,7 +85,7 @@ impl Site {
     }
 
     /// Creates a further namespace without a cluster.
-    pub(super) async fn neighbour(&self, namespace: &'static str) -> Result<Self> {
+    pub(crate) async fn neighbour(&self, namespace: &'static str) -> Result<Self> {
         Self::create(self.k.clone(), namespace).await
     }
 
@@ -89,14 +96,19 @@ impl Site {
         Ok(site)
     }
 
-    /// Starts one broker with these further fields in its spec.
-    pub(super) async fn create_cluster(&self, mut spec: Value) -> Result<()> {
+    /// Lets the operator use the Secrets of this namespace.
+    pub(crate) async fn admit_operator(&self) -> Result<()> {
         let role = "weir-operator-secrets";
         let binding = json!({
             "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role},
             "subjects": [{"kind": "ServiceAccount", "name": "weir-operator", "namespace": NAMESPACE}],
         });
-        self.apply(&format!("RoleBinding/{role}"), binding).await?;
+        self.apply(&format!("RoleBinding/{role}"), binding).await
+    }
+
+    /// Starts one broker with these further fields in its spec.
+    pub(super) async fn create_cluster(&self, mut spec: Value) -> Result<()> {
+        self.admit_operator().await?;
 
         let administrator = format!("{}/{ADMINISTRATOR}", self.namespace);
         spec["authorization"]["administrators"] = json!([{"serviceAccount": administrator}]);
@@ -110,7 +122,7 @@ impl Site {
     }
 
     /// Returns the `clusterRef` with which another namespace uses this cluster.
-    pub(super) fn reference(&self) -> Value {
+    pub(crate) fn reference(&self) -> Value {
         json!({"name": "default", "namespace": self.namespace})
     }
 
@@ -135,7 +147,7 @@ impl Site {
     }
 
     /// Runs a script in which `kubectl` uses this namespace, and `weir` administers its cluster.
-    pub(super) async fn run(&self, script: &str) -> Result<String> {
+    pub(crate) async fn run(&self, script: &str) -> Result<String> {
         let namespace = self.namespace;
         let script = format!(
             "kubectl() {{ command kubectl -n {namespace} \"$@\"; }}\n\

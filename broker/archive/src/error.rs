@@ -13,7 +13,7 @@ pub enum ArchiveError {
     #[error("{0}")]
     Unsuitable(String),
     /// The archive belongs to another cluster.
-    #[error("the archive belongs to the cluster {0}; choose another url")]
+    #[error("the archive belongs to the cluster {0}; choose another url, or become its standby")]
     InUse(String),
     /// A copy of this cluster has created this point.
     #[error(
@@ -21,6 +21,12 @@ pub enum ArchiveError {
          stop one of them, and choose another url for this one if it remains"
     )]
     Fenced(u64),
+    /// A standby has taken over from this cluster.
+    #[error("the cluster {0} has replaced this one, which refuses clients; use that cluster")]
+    Replaced(String),
+    /// A standby cannot be promoted as its settings say.
+    #[error("{0}")]
+    Refused(String),
     /// An object is missing, or differs from what was written.
     #[error("the object {key} {what}")]
     Damaged {

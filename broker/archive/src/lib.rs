@@ -14,4 +14,5 @@ pub use archiver::{Archiver, Host};
 pub use cold::{ColdLog, ColdReader, Spawn};
 pub use error::ArchiveError;
 pub use objects::Objects;
-pub use reader::{Archive, RecoveredGroup};
+pub use reader::Archive;
+pub use weir_core::archive::takeover::RecoveredGroup;

@@ -1,8 +1,8 @@
 //! Reads an archive. It needs no cluster, and checks all that it returns.
 
 use crate::format::{
-    Block, BlockPlace, Footer, GroupRecord, POINTS, Piece, Point, ROOT, Root, decode_frame,
-    decode_object, point_key, point_number, segment_key,
+    Block, BlockPlace, Footer, GroupRecord, ObjectWriter, POINTS, Piece, Point, ROOT, Root,
+    decode_frame, decode_object, point_key, point_number, segment_key,
 };
 use crate::{ArchiveError, Objects};
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use prost::Message;
 use std::ops::Range;
 use std::sync::Arc;
 use weir_core::archive::segments::Segment;
+use weir_core::archive::takeover::RecoveredGroup;
 use weir_core::archive::uploads::ArchivedBatch;
 use weir_core::eraftpb::{Entry, EntryType};
 use weir_core::features::LEVEL_MAX;
@@ -21,17 +22,6 @@ use weir_core::storage::{Checkpoint, StoreError};
 #[derive(Clone)]
 pub struct Archive {
     pub(crate) objects: Arc<dyn Objects>,
-}
-
-/// A group as a point has it.
-pub struct RecoveredGroup {
-    /// The checkpoint with which the journals begin. A partition's kept records before it are in
-    /// the segments that `machine` lists, which may also have later ones.
-    pub base: Checkpoint,
-    /// All entries after it.
-    pub entries: Vec<Entry>,
-    /// The state after them.
-    pub machine: Machine,
 }
 
 /// Points and journals.
@@ -55,8 +45,11 @@ impl Archive {
 
     /// Reads a point that must exist.
     pub async fn point(&self, number: u64) -> Result<Point, ArchiveError> {
-        let key = point_key(number);
-        self.object(&key).await?.ok_or_else(|| ArchiveError::missing(&key))
+        self.find_point(number).await?.ok_or_else(|| ArchiveError::missing(&point_key(number)))
+    }
+
+    pub(crate) async fn find_point(&self, number: u64) -> Result<Option<Point>, ArchiveError> {
+        self.object(&point_key(number)).await
     }
 
     /// Reads the pieces of a group, and applies their entries.
@@ -181,6 +174,22 @@ impl Archive {
     /// Returns the keys and sizes of all objects below a folder, such as [`POINTS`].
     pub async fn list(&self, folder: &str) -> Result<Vec<(String, u64)>, ArchiveError> {
         self.objects.list(folder).await.map_err(ArchiveError::Bucket)
+    }
+
+    /// Returns false if the key has another content.
+    pub(crate) async fn create(&self, object: ObjectWriter) -> Result<bool, ArchiveError> {
+        let ObjectWriter { key, parts, .. } = object;
+        self.objects.create(&key, parts).await.map_err(ArchiveError::Bucket)
+    }
+
+    pub(crate) async fn has(&self, key: &str) -> Result<bool, ArchiveError> {
+        Ok(self.objects.get(key, Some(0..1)).await.map_err(ArchiveError::Bucket)?.is_some())
+    }
+
+    /// Reads an object that must exist, without checking it.
+    pub(crate) async fn whole(&self, key: &str) -> Result<Bytes, ArchiveError> {
+        let object = self.objects.get(key, None).await.map_err(ArchiveError::Bucket)?;
+        object.ok_or_else(|| ArchiveError::missing(key))
     }
 
     async fn object<M: Message + Default>(&self, key: &str) -> Result<Option<M>, ArchiveError> {

@@ -242,6 +242,12 @@ pub enum Refusal {
          that has ended, or end a restore that was interrupted with `weir restore --abort`"
     )]
     Sealed,
+    /// The cluster is a standby, or has stopped for one.
+    #[error(
+        "the cluster is a standby, or was demoted or replaced; use the primary cluster, or promote \
+         this one"
+    )]
+    Standby,
     /// A restore would replace records.
     #[error("the partition has records")]
     HasRecords,

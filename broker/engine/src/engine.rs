@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
+use weir_core::effects::Refusal;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::command::{Command, Placement};
 use weir_core::machine::metadata::index::Metadata;
@@ -371,8 +372,13 @@ impl Engine {
     pub(crate) fn not_found(&self, kind: ErrorKind, text: String) -> Error {
         match why_not_ready(&self.view) {
             Some(why) => Error::new(ErrorKind::NotReady, format!("broker not ready: {why}")),
+            None if self.is_standby() => Refusal::Standby.into(),
             None => Error::new(kind, text),
         }
+    }
+
+    fn is_standby(&self) -> bool {
+        self.settings.borrow().standby.is_some() && self.view.metadata().is_unused()
     }
 
     /// Returns a reader of a partition led here. Waits until a new leader has applied everything

@@ -132,6 +132,8 @@ kinds! {
     NotRead = "NOT_READ",
     /// A backup is being restored into the topic.
     Restoring = "RESTORING",
+    /// The cluster is a standby, or was demoted or replaced.
+    Standby = "STANDBY",
     /// The subscription is restarting.
     Busy = "BUSY",
     /// The subscription was restarted; its streams must be opened again.
@@ -456,6 +458,7 @@ impl From<Refusal> for Error {
             Refusal::Overloaded => ErrorKind::Overloaded,
             Refusal::BacklogFull => ErrorKind::BacklogFull,
             Refusal::Unacknowledged { .. } | Refusal::HasRecords => ErrorKind::Conflict,
+            Refusal::Standby => ErrorKind::Standby,
             Refusal::Sealed => ErrorKind::Restoring,
             Refusal::Misplaced { .. } => ErrorKind::UnderWay,
             Refusal::DiskFull => ErrorKind::DiskFull,

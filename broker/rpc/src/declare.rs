@@ -374,6 +374,7 @@ pub async fn check_forwarded(command: &Command, filters: &Filters) -> Result<(),
             | CommandKind::ExpireSubscription(_)
             | CommandKind::LoseMemory(_)
             | CommandKind::ClaimArchive(_)
+            | CommandKind::Recover(_)
             | CommandKind::SetIncarnation(_),
         ) => Err(Error::new(
             ErrorKind::CommandNotForwarded,

@@ -175,7 +175,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let settings = ports.settings.clone();
     let engine =
         Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings, budget);
-    archive::cold::connect(&engine);
+    archive::prepare(&engine);
     let api = weir_engine::Broker::new(engine.clone());
     let connector =
         weir_peer::forwarding::connector(&api, view.clone(), remote.clone(), ports.dialer.clone());

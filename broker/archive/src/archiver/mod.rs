@@ -8,22 +8,29 @@
 //! | `pause.rs`, `points.rs` | the controller's way to a point |
 //! | `sweep.rs` | the horizon, and the deletion of what only earlier points need |
 //! | `tiering.rs` | the relief of a disk that fills up, and the indexes that retention needs |
+//! | `standby.rs`, `copying.rs` | a standby's copy of its source, and the fence of a promotion |
+//! | `takeover.rs`, `seeding.rs` | the first point of a promoted cluster, and the logs of its replicas |
 //! | `status.rs` | what the controller reports |
 //! | `host.rs`, `messages.rs` | the broker, and the questions to other ones |
 
+mod copying;
 mod host;
 mod journals;
 mod messages;
 mod ownership;
 mod pause;
 mod points;
+mod seeding;
 mod segments;
+mod standby;
 mod status;
 mod sweep;
+mod takeover;
 mod tiering;
 
 pub use host::{Event, Host, ObjectKind};
-pub use status::{State, Status};
+pub use standby::{Promotion, Standby};
+pub use status::{Role, State, Status};
 
 use crate::format::{ObjectWriter, Point};
 use crate::{Archive, ArchiveError};
@@ -65,6 +72,8 @@ struct Shared {
     wanted_horizon: Option<(u64, u64)>,
     /// `None` unless this broker is the controller.
     status: Option<status::Tracker>,
+    /// Why the cluster that this one has replaced may not know that.
+    unfenced: Option<String>,
 }
 
 /// See the module. Another URL or other settings need another archiver.
@@ -72,21 +81,32 @@ pub struct Archiver {
     host: Arc<dyn Host>,
     archive: Archive,
     settings: Settings,
+    standby: Option<Standby>,
+    is_demoted: bool,
     shared: Mutex<Shared>,
 }
 
 impl Archiver {
     /// Makes no request.
     pub fn new(host: Arc<dyn Host>, archive: Archive, settings: Settings) -> Self {
-        Self { host, archive, settings, shared: Mutex::default() }
+        Self { host, archive, settings, standby: None, is_demoted: false, shared: Mutex::default() }
+    }
+
+    /// Makes the cluster a standby while it is unused, and lets it stop for a successor.
+    pub fn with_role(self, standby: Option<Standby>, is_demoted: bool) -> Self {
+        Self { standby, is_demoted, ..self }
     }
 
     /// Works until it is dropped. Without a successor, the caller then ends the archiving of all
     /// shards with [`Node::set_archiving`](weir_core::node::Node::set_archiving).
     pub async fn run(&self) {
-        let limits = self.settings.limits;
+        let (limits, is_standby) = (self.settings.limits, self.standby.is_some());
         for shard in 0..self.host.shards().count() {
-            self.host.call_shard(shard, Box::new(move |node| node.set_archiving(Some(limits))));
+            let configure = move |node: &mut Node| {
+                node.set_archiving(Some(limits));
+                node.set_standby(is_standby);
+            };
+            self.host.call_shard(shard, Box::new(configure));
         }
 
         futures::join!(
@@ -96,7 +116,9 @@ impl Archiver {
             self.take_points(),
             self.sweep(),
             self.relieve_disk(),
-            self.refine_indexes()
+            self.refine_indexes(),
+            self.seed_replicas(),
+            self.fence_late()
         );
     }
 
@@ -145,8 +167,7 @@ impl Archiver {
 
     /// Returns false if the key has another content.
     async fn create(&self, object: ObjectWriter) -> Result<bool, ArchiveError> {
-        let ObjectWriter { key, parts, .. } = object;
-        self.archive.objects.create(&key, parts).await.map_err(ArchiveError::Bucket)
+        self.archive.create(object).await
     }
 
     /// Creates an object whose key nobody else should have.

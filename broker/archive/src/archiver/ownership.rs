@@ -2,17 +2,20 @@
 //! tokens tell copies of one cluster apart.
 
 use super::{Archiver, Event};
-use crate::ArchiveError;
 use crate::format::{ObjectWriter, Point, ROOT, Root};
+use crate::{Archive, ArchiveError};
 use std::sync::Arc;
 use weir_core::machine::metadata::command::{ClaimArchive, CommandKind};
 use weir_core::machine::metadata::state::{ArchiveClaim, MetadataState};
+
+/// Limit of the points that are read one after the other, instead of listing them.
+const STEPS_MAX: u64 = 8;
 
 /// The newest objects in the folder of the points.
 #[derive(Default)]
 pub(super) struct Newest {
     /// The highest number; 0 without points.
-    number: u64,
+    pub(super) number: u64,
     /// The newest point that is not damaged.
     pub(super) point: Option<Arc<Point>>,
 }
@@ -24,9 +27,17 @@ impl From<Arc<Point>> for Newest {
 }
 
 impl Newest {
-    /// Returns false if a copy of the cluster has created the newest point.
-    fn is_own(&self, meta: &MetadataState) -> bool {
+    /// Returns the id of a promoted cluster that has taken the archive from this one.
+    fn successor(&self, meta: &MetadataState) -> Option<&str> {
+        self.point.as_deref().map(Point::owner).filter(|owner| *owner != meta.cluster_id)
+    }
+
+    /// Returns false if a successor or a copy of the cluster has created the newest point.
+    pub(super) fn is_own(&self, meta: &MetadataState) -> bool {
         let Some(point) = &self.point else { return true };
+        if self.successor(meta).is_some() {
+            return false;
+        }
         // An accepted loss may have taken the last claims, and has ended the brokers that knew them.
         if point.losses < meta.losses.len() as u64 {
             return true;
@@ -47,7 +58,9 @@ impl Archiver {
     /// Returns the id of the archive. It creates one in a folder that has none.
     pub(super) async fn own_archive(&self, meta: &MetadataState) -> Result<u64, ArchiveError> {
         let found = self.archive.root().await?;
-        if let Some(root) = found.as_ref().filter(|root| root.cluster_id != meta.cluster_id) {
+        let is_foreign =
+            |root: &&Root| root.cluster_id != meta.cluster_id && meta.claim_to(root.id).is_none();
+        if let Some(root) = found.as_ref().filter(is_foreign) {
             return Err(ArchiveError::InUse(root.cluster_id.clone()));
         }
         let kept = self.needed_archive(meta, found.as_ref()).await?;
@@ -95,7 +108,7 @@ impl Archiver {
     }
 
     /// Refuses a store that overwrites objects, or lets none be deleted.
-    async fn probe(&self) -> Result<(), ArchiveError> {
+    pub(super) async fn probe(&self) -> Result<(), ArchiveError> {
         if self.shared.lock().is_probed {
             return Ok(());
         }
@@ -114,12 +127,27 @@ impl Archiver {
         Ok(())
     }
 
-    pub(super) async fn find_newest(&self) -> Result<Newest, ArchiveError> {
-        let numbers = self.archive.point_numbers().await?;
+    /// Looks for the successors of a `known` point, or else lists the points.
+    pub(super) async fn find_newest(
+        &self,
+        archive: &Archive,
+        known: &Newest,
+    ) -> Result<Newest, ArchiveError> {
+        let mut newest = Newest { number: known.number, point: known.point.clone() };
+        for _ in (0..STEPS_MAX).filter(|_| known.point.is_some()) {
+            match archive.find_point(newest.number + 1).await {
+                Ok(Some(next)) => newest = Arc::new(next).into(),
+                Ok(None) => return Ok(newest),
+                Err(error) if error.is_damage() => break,
+                Err(error) => return Err(error),
+            }
+        }
+
+        let numbers = archive.point_numbers().await?;
         let number = numbers.last().copied().unwrap_or(0);
 
         for earlier in numbers.into_iter().rev() {
-            match self.archive.point(earlier).await {
+            match archive.point(earlier).await {
                 Ok(point) => return Ok(Newest { number, point: Some(point.into()) }),
                 Err(error) if error.is_damage() => {
                     self.host.report(Event::Failed("continue the newest point", error));
@@ -144,7 +172,16 @@ impl Archiver {
 
         let url = self.settings.url.clone();
         let generation = newest.point.as_ref().map_or(1, |point| point.generation());
-        let mut claim = ArchiveClaim { archive, url, generation, is_fenced, ..known };
+        let successor = newest.successor(meta);
+        let is_replaced = successor.is_some();
+        // To serve again, it must have won a point that no standby can promote as the final one.
+        let has_resumed = !is_fenced
+            && known.number == newest.number
+            && newest.point.as_ref().is_some_and(|point| !point.is_final);
+        let is_demoted = self.is_demoted || known.is_demoted && !has_resumed;
+
+        let mut claim =
+            ArchiveClaim { archive, url, generation, is_fenced, is_replaced, is_demoted, ..known };
         if !is_fenced && claim.number <= newest.number {
             claim.number = newest.number + 1;
             claim.token = self.host.random();
@@ -154,6 +191,10 @@ impl Archiver {
         let change = ClaimArchive { claim: claim.clone(), expected };
         let command = CommandKind::ClaimArchive(change.into());
         self.host.propose(command.into()).await.map_err(ArchiveError::Interrupted)?;
-        if is_fenced { Err(ArchiveError::Fenced(newest.number)) } else { Ok(claim) }
+        match successor {
+            Some(successor) => Err(ArchiveError::Replaced(successor.to_owned())),
+            None if is_fenced => Err(ArchiveError::Fenced(newest.number)),
+            None => Ok(claim),
+        }
     }
 }

@@ -2,7 +2,8 @@
 
 use super::messages::{GroupOrder, JournalOrder, Journaled, Obstacle, QuestionKind, ReplyKind};
 use super::ownership::Newest;
-use super::status::Tracker;
+use super::standby::Following;
+use super::status::{Role, Tracker};
 use super::{Archiver, Event, ObjectKind};
 use crate::ArchiveError;
 use crate::format::{GroupRecord, ObjectWriter, Point, PointMark, point_key};
@@ -20,6 +21,8 @@ use weir_core::shards::FIRST_SHARD;
 const CHECK_MS: u64 = 250;
 /// Longest time after which a point that has failed is tried again.
 const RETRY_MS_MAX: u64 = 5_000;
+/// Longest time between two rounds of a standby, and between the points that change a role.
+const SWITCH_MS_MAX: u64 = 500;
 
 /// What the controller knows before it asks the bucket.
 struct Office {
@@ -46,6 +49,7 @@ struct Journals {
 impl Archiver {
     pub(super) async fn take_points(&self) {
         let (mut term, mut due_ms) = (0, 0);
+        let mut following = Following::default();
         loop {
             let office = self.host.in_shard(FIRST_SHARD, |node| Office::of(node)).await;
             let Ok(Some(office)) = office else {
@@ -55,7 +59,7 @@ impl Archiver {
             };
             if office.term != term {
                 self.leave_office();
-                (term, due_ms) = (office.term, 0);
+                (term, due_ms, following) = (office.term, 0, Following::default());
             }
 
             let now_ms = self.host.now_ms();
@@ -64,10 +68,31 @@ impl Archiver {
                 continue;
             }
 
-            self.shared.lock().status.get_or_insert_with(|| Tracker::new(now_ms));
-            let outcome = self.take_point(&office.meta).await;
+            let standby = self.standby.as_ref().filter(|_| office.meta.is_unused());
+            let role = Role::of(&office.meta, standby.is_some());
+            self.shared.lock().status.get_or_insert_with(|| Tracker::new(now_ms)).role = role;
             let interval_ms = self.settings.interval_ms;
+
+            if let Some(standby) = standby {
+                let outcome = self.stand_by(standby, &office.meta, &mut following).await;
+                due_ms = self.host.now_ms() + interval_ms.min(SWITCH_MS_MAX);
+                if outcome.is_err() {
+                    due_ms += interval_ms.min(SWITCH_MS_MAX);
+                }
+                self.record_round(outcome);
+                continue;
+            }
+
+            let is_refused = self.standby.is_some() && office.meta.recovery.is_none();
+            if let Some(tracker) = &mut self.shared.lock().status {
+                tracker.ignores_standby = is_refused;
+            }
+            let outcome = self.take_point(&office.meta).await;
+            let is_switching = self.is_demoted || role == Role::Demoted;
             due_ms = match &outcome {
+                Ok((point, _)) if is_switching && !(self.is_demoted && point.is_final) => {
+                    now_ms + interval_ms.min(SWITCH_MS_MAX)
+                }
                 Ok(_) => now_ms + interval_ms,
                 Err(_) => self.host.now_ms() + interval_ms.min(RETRY_MS_MAX),
             };
@@ -79,6 +104,39 @@ impl Archiver {
         let mut shared = self.shared.lock();
         shared.newest = None;
         shared.status = None;
+    }
+
+    /// `outcome` is true once the standby is promoted.
+    fn record_round(&self, outcome: Result<bool, ArchiveError>) {
+        match outcome {
+            Ok(true) => {
+                self.leave_office();
+                self.host.report(Event::Promoted);
+            }
+            Ok(false) => self.shared.lock().status.iter_mut().for_each(Tracker::followed),
+            Err(error) => {
+                self.host.report(Event::Failed("follow the source", error.clone()));
+                self.shared.lock().status.iter_mut().for_each(|at| at.failed(error.clone()));
+            }
+        }
+    }
+
+    /// Shows the newest point in the own bucket of a standby, and lets the sweep follow it.
+    pub(super) fn show_copy(&self, point: &Arc<Point>) {
+        let mut shared = self.shared.lock();
+        if self.standby.as_ref().is_some_and(|standby| standby.source.is_some()) {
+            shared.newest = Some(point.clone());
+        }
+        if let Some(tracker) = &mut shared.status {
+            tracker.found(point);
+            tracker.source_cluster_id.get_or_insert_with(|| point.owner().to_owned());
+        }
+    }
+
+    pub(super) fn show_owner(&self, newest: &Point) {
+        if let Some(tracker) = &mut self.shared.lock().status {
+            tracker.source_cluster_id = Some(newest.owner().to_owned());
+        }
     }
 
     fn record_outcome(&self, outcome: Result<(Arc<Point>, Option<ArchiveError>), ArchiveError>) {
@@ -110,11 +168,24 @@ impl Archiver {
         let archive = self.own_archive(meta).await?;
         let known = self.shared.lock().newest.clone().filter(|point| point.archive == archive);
         let newest = match known {
-            Some(point) => Newest::from(point),
-            None => self.find_newest().await?,
+            Some(point) if !point.is_final => Newest::from(point),
+            known => {
+                let known = known.map(Newest::from).unwrap_or_default();
+                self.find_newest(&self.archive, &known).await?
+            }
         };
+        let has_stopped = self.is_demoted && meta.refuses_clients() && newest.is_own(meta);
+        if let Some(last) = newest.point.clone().filter(|point| has_stopped && point.is_final) {
+            return Ok((last, None));
+        }
+
         let claim = self.claim_next(archive, meta, &newest).await?;
-        let parent = newest.point.as_deref().filter(|point| point.archive == archive);
+        let mut parent = newest.point.clone().filter(|point| point.archive == archive);
+        if let Some(first) = parent.as_mut().filter(|parent| parent.recovery_term > 0) {
+            // That is the metadata of the cluster before this one.
+            Arc::make_mut(first).groups.remove(&METADATA_GROUP.0);
+        }
+        let parent = parent.as_deref();
         if let (Some(parent), Some(tracker)) = (parent, &mut self.shared.lock().status) {
             tracker.found(parent);
         }
@@ -125,13 +196,18 @@ impl Archiver {
         let mark = PointMark { number: claim.number, time_ms: time_ms.unwrap_or(0) };
         let journals = self.collect_journals(archive, meta, mark, &noted, parent).await;
 
-        let obstacle = journals.obstacle.clone();
+        let mut obstacle = journals.obstacle.clone();
         let mut point = assemble(&claim, meta, mark, &noted, parent, journals);
         if !point.groups.contains_key(&METADATA_GROUP.0) || time_ms.is_none() {
             let text = "the metadata is not journaled, or no majority confirms the time";
             return Err(obstacle.unwrap_or(ArchiveError::Interrupted(text.to_owned())));
         }
         self.move_horizon(&mut point);
+        if self.is_demoted {
+            let why_not = why_not_final(meta, &noted, &point);
+            point.is_final = why_not.is_none();
+            obstacle = obstacle.or(why_not.map(ArchiveError::Interrupted));
+        }
 
         self.upload(ObjectKind::Point, ObjectWriter::of(point_key(point.number), &point)).await?;
         Ok((point.into(), obstacle))
@@ -211,6 +287,23 @@ impl Archiver {
     }
 }
 
+/// A broker that does not know of the demotion could become a leader, and acknowledge more. So each
+/// must have known it since the claim that `meta` has, which is the one before the point's.
+fn why_not_final(meta: &MetadataState, noted: &verdict::Point, point: &Point) -> Option<String> {
+    let claim = meta.claim_to(point.archive).filter(|claim| claim.is_demoted);
+    let is_quiet = |broker: u64| {
+        let known = noted.quiet.get(&BrokerId(broker));
+        claim.zip(known).is_some_and(|(claim, known)| *known >= claim.number)
+    };
+
+    let waits_for = match meta.running_brokers().find(|broker| !is_quiet(broker.id)) {
+        Some(broker) => broker.name.as_str(),
+        None if !point.is_exact() => "a partition",
+        None => return None,
+    };
+    Some(format!("the final point waits for {waits_for}"))
+}
+
 /// Orders the states of a group. After a loss of data, a later one may have a lower index.
 fn position(record: &GroupRecord) -> (u64, u64) {
     (record.leader_term, record.chain.index)
@@ -250,5 +343,6 @@ fn assemble(
         groups,
         unproven: unproven.into_iter().collect(),
         behind: journals.behind.into_iter().collect(),
+        ..Default::default()
     }
 }

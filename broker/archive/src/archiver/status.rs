@@ -3,6 +3,7 @@
 use super::Archiver;
 use crate::ArchiveError;
 use crate::format::{Point, PointMark};
+use weir_core::machine::metadata::state::MetadataState;
 
 /// An attempt at a point counts as late after this many intervals.
 const LATE_INTERVALS: u64 = 3;
@@ -22,8 +23,36 @@ pub enum State {
     BucketUnsuitable,
     /// The archive belongs to another cluster.
     ArchiveInUse,
-    /// A copy of this cluster has taken over the archive.
+    /// A successor or a copy of this cluster has taken over the archive.
     Fenced,
+    /// The cluster cannot be promoted as its settings say.
+    PromotionRefused,
+    /// The cluster that this one has replaced may still serve clients.
+    SourceNotFenced,
+}
+
+/// What a cluster does for its clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It serves them.
+    Primary,
+    /// It waits for its promotion.
+    Standby,
+    /// It has stopped for a successor.
+    Demoted,
+    /// A successor has replaced it.
+    Fenced,
+}
+
+impl Role {
+    pub(super) fn of(meta: &MetadataState, is_standby: bool) -> Self {
+        match meta.archive() {
+            _ if is_standby => Self::Standby,
+            Some(claim) if claim.is_replaced => Self::Fenced,
+            Some(claim) if claim.is_demoted => Self::Demoted,
+            _ => Self::Primary,
+        }
+    }
 }
 
 /// See the module.
@@ -37,6 +66,12 @@ pub struct Status {
     pub newest: Option<PointMark>,
     /// The newest exact point.
     pub newest_exact: Option<PointMark>,
+    /// What the cluster does for its clients.
+    pub role: Role,
+    /// Whether the newest point is the last one of a demoted cluster.
+    pub is_final: bool,
+    /// For a standby, the cluster that its promotion would replace.
+    pub source_cluster_id: String,
     /// Monotonic time at which this controller has begun, ms.
     pub since_ms: u64,
 }
@@ -47,17 +82,37 @@ pub(super) struct Tracker {
     verdict: Option<(State, String)>,
     newest: Option<PointMark>,
     newest_exact: Option<PointMark>,
+    is_final: bool,
     since_ms: u64,
+    pub(super) role: Role,
+    pub(super) source_cluster_id: Option<String>,
+    /// Whether the settings ask for a standby, although the cluster has had topics.
+    pub(super) ignores_standby: bool,
 }
 
 impl Tracker {
     pub(super) fn new(since_ms: u64) -> Self {
-        Self { verdict: None, newest: None, newest_exact: None, since_ms }
+        Self {
+            verdict: None,
+            newest: None,
+            newest_exact: None,
+            is_final: false,
+            since_ms,
+            role: Role::Primary,
+            source_cluster_id: None,
+            ignores_standby: false,
+        }
     }
 
     pub(super) fn found(&mut self, point: &Point) {
         self.newest = Some(point.mark());
         self.newest_exact = point.newest_exact;
+        self.is_final = point.is_final;
+    }
+
+    /// A standby has all that its source has.
+    pub(super) fn followed(&mut self) {
+        self.verdict = Some((State::Current, String::new()));
     }
 
     pub(super) fn created(&mut self, point: &Point, obstacle: Option<ArchiveError>) {
@@ -91,7 +146,8 @@ fn verdict_of(error: &ArchiveError) -> (State, String) {
         | ArchiveError::Unsupported(_)
         | ArchiveError::Damaged { .. } => State::BucketUnsuitable,
         ArchiveError::InUse(_) => State::ArchiveInUse,
-        ArchiveError::Fenced(_) => State::Fenced,
+        ArchiveError::Fenced(_) | ArchiveError::Replaced(_) => State::Fenced,
+        ArchiveError::Refused(_) => State::PromotionRefused,
         ArchiveError::Interrupted(_) => State::Behind,
     };
     (state, error.to_string())
@@ -102,18 +158,46 @@ impl Archiver {
     /// controller.
     pub fn status(&self, time_ms: u64) -> Option<Status> {
         let shared = self.shared.lock();
-        let &Tracker { ref verdict, newest, newest_exact, since_ms } = shared.status.as_ref()?;
+        let tracker = shared.status.as_ref()?;
+        let &Tracker { ref verdict, newest, newest_exact, is_final, since_ms, role, .. } = tracker;
 
         let age_ms = newest.map(|newest| time_ms.saturating_sub(newest.time_ms));
-        let is_late = age_ms.is_none_or(|ms| ms > LATE_INTERVALS * self.settings.interval_ms);
+        let is_late =
+            !is_final && age_ms.is_none_or(|ms| ms > LATE_INTERVALS * self.settings.interval_ms);
+        let behind = |text: &str| (State::Behind, text.to_owned());
         let (state, message) = match verdict.clone() {
+            None if role == Role::Standby => behind("the standby is copying its source"),
             None if !is_late && newest == newest_exact => (State::Current, String::new()),
-            None => (State::Behind, "the controller is taking its first point".to_owned()),
+            None => behind("the controller is taking its first point"),
+            Some((State::Current, _)) if is_late && role == Role::Standby => {
+                behind("the source has no recent point, or its copy takes long")
+            }
             Some((State::Current | State::Inexact, _)) if is_late => {
-                (State::Behind, "the next point is late; the bucket may be slow".to_owned())
+                behind("the next point is late; the bucket may be slow")
             }
             Some(verdict) => verdict,
         };
-        Some(Status { state, message, newest, newest_exact, since_ms })
+
+        let (state, message) = match (&shared.unfenced, state) {
+            (Some(why), State::Current | State::Inexact | State::Behind) => {
+                (State::SourceNotFenced, format!("stop the replaced cluster's clients: {why}"))
+            }
+            (None, State::Current) if tracker.ignores_standby => {
+                let text = "the cluster has had topics, so it is no standby; remove that section";
+                (State::PromotionRefused, text.to_owned())
+            }
+            _ => (state, message),
+        };
+        let source_cluster_id = tracker.source_cluster_id.clone().unwrap_or_default();
+        Some(Status {
+            state,
+            message,
+            newest,
+            newest_exact,
+            role,
+            is_final,
+            source_cluster_id,
+            since_ms,
+        })
     }
 }

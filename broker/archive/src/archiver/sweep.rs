@@ -2,7 +2,7 @@
 //! horizon before anything is deleted, and nothing is judged by its age or by the present state.
 
 use super::messages::QuestionKind;
-use super::{Archiver, Event};
+use super::{Archiver, Event, Role};
 use crate::ArchiveError;
 use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_key, segment_of};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -51,14 +51,23 @@ impl Archiver {
     }
 
     /// Finds the oldest point within the history, if a sweep is due. The newest exact point stays.
+    /// Points of earlier generations may be no ancestors, so the horizon passes them all at once.
     async fn choose_horizon(&self, newest: &Point) -> Result<(), ArchiveError> {
         let is_due = newest.time_ms.saturating_sub(newest.horizon_moved_ms) >= self.sweep_ms();
         let exact = newest.newest_exact.filter(|exact| is_due && exact.number > newest.horizon);
-        let Some(exact) = exact else { return Ok(()) };
+        let first = newest.generations.last().copied().unwrap_or(0);
+        let is_copy = self.shared.lock().status.as_ref().is_none_or(|at| at.role == Role::Standby);
+        let Some(exact) = exact.filter(|exact| exact.number >= first && !is_copy) else {
+            return Ok(());
+        };
+
+        let oldest_ms = newest.time_ms.saturating_sub(self.settings.history_ms);
+        if newest.horizon < first && self.archive.point(first).await?.time_ms >= oldest_ms {
+            return Ok(());
+        }
 
         let mut numbers = self.archive.point_numbers().await?;
-        numbers.retain(|number| (newest.horizon..exact.number).contains(number));
-        let oldest_ms = newest.time_ms.saturating_sub(self.settings.history_ms);
+        numbers.retain(|number| (newest.horizon.max(first)..exact.number).contains(number));
         let (mut low, mut high) = (0, numbers.len());
         while low < high {
             let middle = low.midpoint(high);
@@ -87,9 +96,9 @@ impl Archiver {
 
     /// The points go first, so that none is left without its objects.
     async fn delete_before_horizon(&self, newest: &Point) -> Result<(), ArchiveError> {
-        let horizon = self.archive.point(newest.horizon).await?;
-
         let mut points = self.archive.point_numbers().await?;
+        let Some(horizon) = self.find_horizon(newest, &points).await? else { return Ok(()) };
+
         points.retain(|number| *number < horizon.number && !newest.generations.contains(number));
         let mut deleted = self.delete(points.into_iter().map(point_key).collect()).await?;
 
@@ -103,6 +112,26 @@ impl Archiver {
         deleted += self.delete(self.unlisted_segments(&horizon).await?).await?;
         self.host.report(Event::Swept(deleted));
         Ok(())
+    }
+
+    /// Returns the oldest ancestor from the horizon on, unless that is of an earlier generation. A
+    /// standby may lack the horizon itself, and its bucket may have points of a former primary.
+    async fn find_horizon(
+        &self,
+        newest: &Point,
+        numbers: &[u64],
+    ) -> Result<Option<Point>, ArchiveError> {
+        if newest.generations.last().is_some_and(|first| newest.horizon < *first) {
+            return Ok(None);
+        }
+
+        for &number in numbers.iter().filter(|at| (newest.horizon..=newest.number).contains(at)) {
+            let point = self.archive.point(number).await?;
+            if point.cluster_id == newest.cluster_id {
+                return Ok(Some(point));
+            }
+        }
+        Ok(None)
     }
 
     async fn delete(&self, keys: Vec<String>) -> Result<u64, ArchiveError> {

@@ -55,6 +55,11 @@ impl ObjectWriter {
         object
     }
 
+    /// Returns an object with the bytes of another one.
+    pub(crate) fn copy_of(key: String, object: Bytes) -> Self {
+        Self { key, bytes: object.len() as u64, parts: vec![object] }
+    }
+
     /// Adds a frame, and returns its place in the object.
     pub(crate) fn add(&mut self, message: &impl Message) -> Range<u64> {
         let mut frame = Vec::with_capacity(message.encoded_len() + CHECKSUM_BYTES);

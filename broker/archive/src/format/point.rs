@@ -112,6 +112,17 @@ pub struct Point {
     /// Those of them that had a leader, and still keep their earlier state, or have none.
     #[prost(uint64, repeated, tag = "15")]
     pub behind: Vec<u64>,
+    /// Whether the cluster is demoted, and the point has all that it has acknowledged.
+    #[prost(bool, tag = "16")]
+    pub is_final: bool,
+    /// If it is set, this cluster has created the point in order to fence the one of `cluster_id`.
+    /// It has the contents of its parent.
+    #[prost(string, tag = "17")]
+    pub replaced_by: String,
+    /// In the first point of a promoted cluster, the term in which its groups begin; otherwise 0.
+    /// Such a point still has the metadata of the cluster before it.
+    #[prost(uint64, tag = "18")]
+    pub recovery_term: u64,
 }
 
 impl Point {
@@ -123,6 +134,11 @@ impl Point {
     /// Returns true if it has whole transactions, and no acknowledgement without its effects.
     pub fn is_exact(&self) -> bool {
         self.unproven.is_empty()
+    }
+
+    /// Id of the cluster that may create the next point.
+    pub fn owner(&self) -> &str {
+        if self.replaced_by.is_empty() { &self.cluster_id } else { &self.replaced_by }
     }
 
     /// Counts the clusters that have owned the archive up to this point.

@@ -19,3 +19,4 @@ mod tests;
 pub use agreement::{BrokerReport, LossDecision, LossRequest, WaitReason};
 pub use inventory::{Inventory, ReplicaCopy};
 pub use plan::{KeptGroup, LossPlan};
+pub(crate) use rewrite::membership_entries;

@@ -6,7 +6,8 @@
 
 use super::inventory::replay;
 use super::plan::{KeptGroup, LossPlan};
-use crate::entry::{EntryContext, EntryKind};
+use crate::archive::segments::Archived;
+use crate::entry::{Control, EntryContext, EntryKind};
 use crate::features::LEVEL_MAX;
 use crate::ids::{BrokerId, Incarnation, METADATA_GROUP, RaftGroupId, ReplicaId};
 use crate::machine::Machine;
@@ -101,7 +102,12 @@ impl LossPlan {
 
         let mut entries = membership_entries(replica.conf(), &kept.voters);
         if let Some(state) = replica.machine().partition() {
-            let records = state.after_loss(replica.id(), remains);
+            let mut records = state.after_loss(replica.id(), remains);
+            // The lost entries may have replaced listed segments, which the sweep then deletes.
+            if state.segments.end() > 0 {
+                let archived = Some(Archived::default().into());
+                records.push(Control { archived, ..Default::default() });
+            }
             entries.extend(records.iter().map(|r| entry(EntryKind::Control, r.to_bytes())));
         }
         if let Some(state) = replica.machine().coordinator() {
@@ -147,7 +153,7 @@ fn create_empty(
 }
 
 /// Returns the ordinary membership changes after which `voters` are the only members.
-fn membership_entries(conf: &ConfState, voters: &[u64]) -> Vec<Entry> {
+pub(crate) fn membership_entries(conf: &ConfState, voters: &[u64]) -> Vec<Entry> {
     let single =
         |change_type, node_id| ConfChangeSingle { change_type, node_id, ..Default::default() };
     let members = conf.voters.iter().chain(&conf.learners).chain(&conf.learners_next);

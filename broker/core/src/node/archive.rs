@@ -16,6 +16,8 @@ use std::ops::Bound;
 pub(super) struct Archiving {
     /// `None` without an archive.
     limits: Option<ArchiveLimits>,
+    /// See [`Node::set_standby`].
+    pub(super) is_standby: bool,
     /// The id of the hold on the noted logs, and its end in monotonic ms.
     hold: Option<(u64, u64)>,
     /// Number of the notes so far.
@@ -141,6 +143,7 @@ impl Node {
             terms: stored().map(term).collect(),
             leaders: leaders.map(|leader| leader_note(leader, self.broker)).collect(),
             hold,
+            quiet_since: self.quiet_since(),
         }
     }
 

@@ -12,6 +12,12 @@ const RETENTION_TICKS: u64 = 1_200;
 impl Node {
     /// Passes a request about the consumer group with a full name to its coordinator `id`.
     pub fn coordinate(&mut self, ticket: Ticket, id: RaftGroupId, name: &str, ask: GroupRequest) {
+        if self.meta.refuses_clients()
+            && !matches!(ask, GroupRequest::Read | GroupRequest::Describe)
+        {
+            return self.refuse_as_standby(ticket);
+        }
+
         let now = self.stamped_now();
         let seed = self.seed;
         if let GroupRequest::Beat(beat) = &ask

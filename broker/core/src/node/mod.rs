@@ -16,6 +16,7 @@
 //! | `aborted.rs` | aborted batches that neither retention nor compaction removes |
 //! | `archive.rs` | segments that are due, and the logs that a point holds |
 //! | `tiering.rs` | records that leave the disks for the archive |
+//! | `standby.rs` | the refusal of clients, and replicas that wait for a recovered log |
 //! | `repair_state.rs`, `repair.rs` | damaged entries, and the search for their copies |
 //! | `controller.rs` | what the metadata leader proposes on its own |
 //! | `balancing.rs` | reports of bytes and load, and the controller's planner |
@@ -62,6 +63,7 @@ mod restore;
 mod rounds;
 mod seals;
 pub mod shards;
+mod standby;
 pub mod status;
 mod sync_times;
 pub mod tiering;

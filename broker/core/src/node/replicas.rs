@@ -355,7 +355,8 @@ impl Node {
             None if id == METADATA_GROUP => return, // see `create_metadata_replica`
             _ => {}
         }
-        let first = assignment.initial_replicas().iter().any(|r| r.id == replica.0);
+        let first = assignment.initial_replicas().iter().any(|r| r.id == replica.0)
+            && !self.meta.is_recovered(id);
         self.create_group(id, replica, first.then(|| initial_checkpoint(assignment, Bytes::new())));
         self.queue_start(id);
     }

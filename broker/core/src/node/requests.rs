@@ -113,6 +113,9 @@ impl Node {
 
     /// Publishes a batch whose header was validated. The reply has the same ticket.
     pub fn publish(&mut self, ticket: Ticket, id: RaftGroupId, data: Bytes, header: &BatchHeader) {
+        if self.meta.refuses_clients() {
+            return self.refuse_as_standby(ticket);
+        }
         if header.producer.is_some_and(|stamp| stamp.is_message_id())
             && self.meta.feature_level() < LEVEL_REACH
         {
@@ -150,6 +153,9 @@ impl Node {
 
     /// Proposes a control record of a partition.
     pub fn control(&mut self, ticket: Ticket, id: RaftGroupId, control: &Control) {
+        if self.meta.refuses_clients() && control.archived.is_none() {
+            return self.refuse_as_standby(ticket);
+        }
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
         if !self.disk.accepts_control() && !self.volatile.groups.contains(&id) {
             return self.with_group(ticket, id, |_| Err(Refusal::Overloaded));
@@ -178,6 +184,12 @@ impl Node {
 
     /// Proposes a metadata command, if this broker leads the metadata group.
     pub fn command(&mut self, ticket: Ticket, command: &Command) {
+        if (self.meta.refuses_clients() || self.is_standby())
+            && command.kind.as_ref().is_some_and(|kind| !kind.is_upkeep())
+        {
+            return self.refuse_as_standby(ticket);
+        }
+
         let replica = self.groups.get(&METADATA_GROUP);
         let pending_bytes = replica.map_or(0, Replica::uncommitted_bytes) as u64;
         if let Err(full) = self.meta.check_room(command, pending_bytes, &self.limits) {

@@ -26,6 +26,10 @@ impl Node {
         name: &str,
         mut call: TransactionCall,
     ) {
+        if self.meta.refuses_clients() && !call.only_reads() {
+            return self.refuse_as_standby(ticket);
+        }
+
         let now = self.stamped_now();
         let seed = self.seed;
         let level = self.meta.feature_level();

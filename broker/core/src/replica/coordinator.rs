@@ -139,6 +139,13 @@ impl Replica {
         }
     }
 
+    /// Returns true if all entries are committed, and no request waits to propose one.
+    pub(crate) fn has_nothing_in_flight(&self) -> bool {
+        let coordinator = self.current_lead().and_then(|lead| lead.coordinator.as_ref());
+        self.committed() == self.last_index()
+            && coordinator.is_none_or(|leader| leader.transactions.waiting().next().is_none())
+    }
+
     /// Changes the times of consumer groups, also in a running coordinator.
     pub(crate) fn set_group_limits(&mut self, limits: GroupLimits) {
         self.limits.groups = limits;

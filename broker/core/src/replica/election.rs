@@ -41,7 +41,7 @@ impl Replica {
 
     fn lacks_kept_entries(&self) -> bool {
         let kept = self.election.kept_term;
-        kept > 0 && self.raft.raft.raft_log.term(self.last_index()).unwrap_or(0) < kept
+        kept > 0 && !self.has_reached(kept)
     }
 
     /// Advances Raft's timers. The back-off slows its timeouts, but not its heartbeats.

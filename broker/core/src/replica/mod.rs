@@ -16,6 +16,7 @@
 //! | `archive.rs` | the segments that are due, and the pieces of journals |
 //! | `rewrite.rs` | the replacement of segments after compaction or damage |
 //! | `tiering.rs` | records that are only in the archive |
+//! | `seed.rs` | the log that it takes from the archive after a recovery |
 //! | `membership.rs`, `conf_change.rs` | steps to a new membership, and how each is applied |
 //! | `succession.rs` | when a replica may be deleted for a new one on its broker |
 //! | `follower_reads.rs`, `read_gate.rs` | when a follower may be read |
@@ -47,6 +48,7 @@ pub mod read_gate;
 pub mod restore;
 pub mod retention;
 mod rewrite;
+mod seed;
 pub(crate) mod succession;
 pub mod tail;
 mod tiering;

@@ -69,6 +69,7 @@ use weir_core::delivery::{
     Cause, ConsumerId, Delivery, DeliveryStatus, Grant, MessageState, Mode, Policy, Return,
     disjoint,
 };
+use weir_core::effects::Refusal;
 use weir_core::machine::metadata::state::{Subscription, SubscriptionSpec};
 use weir_core::machine::partition::cursor::OffsetRange;
 
@@ -373,6 +374,9 @@ impl Dispatcher {
             return Err(self.not_leader());
         }
         let meta = self.scope.engine.view.metadata();
+        if meta.refuses_clients() {
+            return Err(Refusal::Standby.into()); // no acknowledgement could be recorded
+        }
         let found =
             meta.subscription_by_id(self.scope.subscription).ok_or_else(inspection::deleted)?;
         if found.is_ending && found.open_closing().is_none() {

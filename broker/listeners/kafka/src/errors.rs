@@ -15,7 +15,7 @@ pub(crate) fn code(kind: ErrorKind) -> Code {
         // clients refresh their metadata before they retry
         NotLeader | LeaderUnreachable | LeadershipLost | Stopping => Code::NOT_LEADER_OR_FOLLOWER,
         // a broker that is not ready does not claim that something does not exist
-        NotReady | Starting => Code::LEADER_NOT_AVAILABLE,
+        NotReady | Starting | Standby => Code::LEADER_NOT_AVAILABLE,
         DiskFull | BacklogFull => Code::NOT_ENOUGH_REPLICAS,
         NotRead => Code::KAFKA_STORAGE_ERROR,
         OutOfOrder => Code::OUT_OF_ORDER_SEQUENCE_NUMBER,

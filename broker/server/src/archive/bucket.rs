@@ -3,6 +3,7 @@
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use std::ffi::OsString;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -19,17 +20,43 @@ const BYTES_PER_SECOND_MIN: u64 = 200 << 10;
 /// A response of unknown size has the time for this many bytes.
 const RESPONSE_BYTES_MAX: u64 = 128 << 20;
 
+/// Variables with this prefix are the credentials of a standby's source.
+const SOURCE_PREFIX: &str = "WEIR_SOURCE_";
+
+/// The variables of the process with which a bucket is opened.
+#[derive(Clone, Copy)]
+pub(super) enum Credentials {
+    Own,
+    /// Those with [`SOURCE_PREFIX`], if there are any.
+    OfSource,
+}
+
+impl Credentials {
+    fn variables(self) -> Vec<(OsString, OsString)> {
+        let unprefixed = |(name, value): (OsString, OsString)| {
+            Some((name.to_str()?.strip_prefix(SOURCE_PREFIX)?.into(), value))
+        };
+        let of_source = Vec::from_iter(std::env::vars_os().filter_map(unprefixed));
+        match self {
+            Self::OfSource if !of_source.is_empty() => of_source,
+            _ => std::env::vars_os().collect(),
+        }
+    }
+}
+
 struct BucketObjects<C> {
     url: String,
+    credentials: Credentials,
     folder: OnceLock<Folder>,
     count: C,
 }
 
 /// Opens the archive at a URL, with the credentials in the process's variables. It makes no request.
 pub fn open(url: &str) -> anyhow::Result<Archive> {
-    let folder = open_folder(url)?.into();
+    let credentials = Credentials::Own;
+    let folder = open_folder(url, credentials)?.into();
     let count = |_: &'static str, _: bool| {};
-    Ok(Archive::new(Arc::new(BucketObjects { url: url.to_owned(), folder, count })))
+    Ok(Archive::new(Arc::new(BucketObjects { url: url.to_owned(), credentials, folder, count })))
 }
 
 /// Returns a URL as it is, and the `file://` URL of a path.
@@ -41,16 +68,21 @@ pub fn url_of(url_or_path: &str) -> std::io::Result<String> {
 }
 
 /// As [`open`], but each request fails while the URL or the credentials are unusable, and is counted.
-pub(super) fn open_lazily(url: &str, metrics: Arc<Metrics>) -> Archive {
+pub(super) fn open_lazily(url: &str, credentials: Credentials, metrics: Arc<Metrics>) -> Archive {
     let count =
         move |operation: &'static str, is_ok| metrics.archive.count_request(operation, is_ok);
-    Archive::new(Arc::new(BucketObjects { url: url.to_owned(), folder: OnceLock::new(), count }))
+    Archive::new(Arc::new(BucketObjects {
+        url: url.to_owned(),
+        credentials,
+        folder: OnceLock::new(),
+        count,
+    }))
 }
 
-fn open_folder(url: &str) -> anyhow::Result<Folder> {
+fn open_folder(url: &str, credentials: Credentials) -> anyhow::Result<Folder> {
     let parsed: Url =
         url.parse().with_context(|| format!("cannot use {}", without_credentials(url)))?;
-    Ok(Client::new(std::env::vars_os()).folder(&parsed)?.with_patience(PATIENCE))
+    Ok(Client::new(credentials.variables()).folder(&parsed)?.with_patience(PATIENCE))
 }
 
 impl<C: Fn(&'static str, bool)> BucketObjects<C> {
@@ -58,7 +90,8 @@ impl<C: Fn(&'static str, bool)> BucketObjects<C> {
         if let Some(folder) = self.folder.get() {
             return Ok(folder);
         }
-        let opened = open_folder(&self.url).map_err(|error| format!("{error:#}"))?;
+        let opened =
+            open_folder(&self.url, self.credentials).map_err(|error| format!("{error:#}"))?;
         Ok(self.folder.get_or_init(|| opened))
     }
 

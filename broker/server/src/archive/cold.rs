@@ -1,7 +1,7 @@
 //! The buckets from which this broker reads cold records. It finds them in the metadata, so it
 //! reads them even without an archive in its settings.
 
-use super::bucket;
+use super::bucket::{self, Credentials};
 use super::host::report_failure;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ struct Buckets {
 }
 
 /// Lets the readers of an engine read cold records.
-pub(crate) fn connect(engine: &Engine) {
+pub(super) fn connect(engine: &Engine) {
     let spawn = Arc::new(|request| drop(tokio::spawn(request)));
     engine.view.set_cold_store(Box::new(Buckets {
         reader: ColdReader::new(engine.budget.cold_reads.limit() as u64, spawn),
@@ -46,7 +46,7 @@ impl Buckets {
         if let Some(archive) = opened.get(url) {
             return Ok(archive.clone());
         }
-        let archive = bucket::open_lazily(url, self.metrics.clone());
+        let archive = bucket::open_lazily(url, Credentials::Own, self.metrics.clone());
         opened.insert(url.clone(), archive.clone());
         Ok(archive)
     }

@@ -123,6 +123,9 @@ impl Host for EngineHost {
                     tracing::info!(objects, "deleted what the archive's history no longer needs");
                 }
             }
+            Event::Promoted => {
+                tracing::warn!("the standby is promoted, and recovers its partitions")
+            }
             Event::Failed(what, error) => report_failure(metrics, what, &error),
         }
     }

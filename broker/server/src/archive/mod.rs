@@ -1,9 +1,10 @@
 //! Starts, replaces and stops this broker's archiver as its settings change.
 
 pub mod bucket;
-pub(crate) mod cold;
+mod cold;
 mod host;
 
+use bucket::Credentials;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -11,13 +12,14 @@ use host::EngineHost;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_archive::Archiver;
-use weir_archive::archiver::{Settings, State};
+use weir_archive::archiver::{Promotion, Role, Settings, Standby, State};
 use weir_archive::format::PointMark;
 use weir_core::archive::ArchiveLimits;
+use weir_core::shards::FIRST_SHARD;
 use weir_engine::runtime::archive::ArchiveHook;
 use weir_engine::runtime::clock;
-use weir_engine::{ArchivePoint, ArchiveState, ArchiveStatus, Engine};
-use weir_security::settings::Archive;
+use weir_engine::{ArchivePoint, ArchiveRole, ArchiveState, ArchiveStatus, Engine};
+use weir_security::settings::{self, Archive};
 
 /// Tests set this variable, so that seconds and a few MiB produce every kind of object.
 const SMALL_VARIABLE: &str = "WEIR_TEST_SMALL_ARCHIVE";
@@ -47,7 +49,17 @@ impl ArchiveHook for Hook {
                 State::BucketUnsuitable => ArchiveState::BucketUnsuitable,
                 State::ArchiveInUse => ArchiveState::ArchiveInUse,
                 State::Fenced => ArchiveState::Fenced,
+                State::PromotionRefused => ArchiveState::PromotionRefused,
+                State::SourceNotFenced => ArchiveState::SourceNotFenced,
             },
+            role: match status.role {
+                Role::Primary => ArchiveRole::Primary,
+                Role::Standby => ArchiveRole::Standby,
+                Role::Demoted => ArchiveRole::Demoted,
+                Role::Fenced => ArchiveRole::Fenced,
+            },
+            source_cluster_id: status.source_cluster_id,
+            is_final: status.is_final,
             message: status.message,
             newest: status.newest.map(point),
             newest_exact: status.newest_exact.map(point),
@@ -68,18 +80,21 @@ async fn follow_settings(engine: &Engine) {
     let mut settings = engine.settings.clone();
     let mut is_archiving = false;
     loop {
-        let wanted = settings.borrow().archive.clone();
+        let used = settings.borrow().clone();
         let changed = async {
-            if settings.wait_for(|settings| settings.archive != wanted).await.is_err() {
+            let differs = |new: &Arc<settings::Settings>| {
+                new.archive != used.archive || new.standby != used.standby
+            };
+            if settings.wait_for(differs).await.is_err() {
                 std::future::pending::<()>().await;
             }
         };
 
-        if let Some(archive) = &wanted {
+        if let Some(archive) = &used.archive {
             is_archiving = true;
             tokio::select! {
                 () = changed => {}
-                () = run(engine, archive) => return,
+                () = run(engine, archive, used.standby.as_ref()) => return,
             }
         } else {
             if std::mem::take(&mut is_archiving) {
@@ -90,7 +105,7 @@ async fn follow_settings(engine: &Engine) {
     }
 }
 
-async fn run(engine: &Engine, archive: &Archive) {
+async fn run(engine: &Engine, archive: &Archive, standby: Option<&settings::Standby>) {
     let url = archive.url.clone();
     let settings = Settings {
         url: url.clone(),
@@ -102,18 +117,44 @@ async fn run(engine: &Engine, archive: &Archive) {
     tracing::info!(url, interval_ms = settings.interval_ms, "archiving");
     engine.metrics.archive.set_interval(Some(settings.interval_ms));
 
-    let archive = bucket::open_lazily(&url, engine.metrics.clone());
+    let standby = standby.map(|standby| standby_of(engine, &url, standby));
+    let own = bucket::open_lazily(&url, Credentials::Own, engine.metrics.clone());
     let host = Arc::new(EngineHost(engine.clone()));
-    let archiver = Arc::new(Archiver::new(host, archive, settings));
+    let archiver = Arc::new(Archiver::new(host, own, settings).with_role(standby, archive.demoted));
     let hook: Arc<dyn ArchiveHook> = Arc::new(Hook { archiver: archiver.clone(), url });
     engine.archive.set(&hook);
 
     tokio::join!(archiver.run(), log_states(engine));
 }
 
+fn standby_of(engine: &Engine, own_url: &str, standby: &settings::Standby) -> Standby {
+    let is_other = |url: &&str| url.trim_end_matches('/') != own_url.trim_end_matches('/');
+    let source = standby.source.as_ref().map(|source| source.url.as_str()).filter(is_other);
+    let open = |url| bucket::open_lazily(url, Credentials::OfSource, engine.metrics.clone());
+
+    let promotion = standby.promotion().map(|promotion| match promotion {
+        settings::Promotion::Final => Promotion::Final,
+        settings::Promotion::Exact => Promotion::Exact,
+        settings::Promotion::Latest => Promotion::Latest,
+        settings::Promotion::Point(number) => Promotion::Point(number),
+    });
+    Standby { source: source.map(open), promotion, replaces: standby.replaces.clone() }
+}
+
+/// Lets the engine read cold records, and keeps the first client from creating a topic in a standby.
+pub(crate) fn prepare(engine: &Engine) {
+    cold::connect(engine);
+
+    let is_standby = engine.settings.borrow().standby.is_some();
+    drop(engine.driver.update_shard(FIRST_SHARD, move |node| node.set_standby(is_standby)));
+}
+
 fn stop(engine: &Engine) {
     for shard in 0..engine.driver.shards().count() {
-        drop(engine.driver.update_shard(shard, |node| node.set_archiving(None)));
+        drop(engine.driver.update_shard(shard, |node| {
+            node.set_archiving(None);
+            node.set_standby(false);
+        }));
     }
     engine.metrics.archive.set_interval(None);
     tracing::info!("stopped archiving");

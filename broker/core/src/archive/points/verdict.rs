@@ -84,6 +84,9 @@ pub struct ShardNote {
     /// Id of the hold on the leaders' logs.
     #[prost(fixed64, tag = "3")]
     pub(crate) hold: u64,
+    /// In a demoted cluster, the claim that the shard knows, if it has nothing in flight.
+    #[prost(uint64, optional, tag = "4")]
+    pub(crate) quiet_since: Option<u64>,
 }
 
 impl ShardNote {
@@ -113,6 +116,9 @@ pub struct Point {
     pub unproven: Vec<RaftGroupId>,
     /// The holds of each broker that has reported, by shard.
     pub holds: BTreeMap<BrokerId, Vec<u64>>,
+    /// The brokers that know of a demotion and have nothing in flight, with the number of the point
+    /// whose claim all their shards know.
+    pub quiet: BTreeMap<BrokerId, u64>,
 }
 
 impl Point {
@@ -141,13 +147,16 @@ pub(super) fn judge(reports: &BTreeMap<BrokerId, Report>) -> Point {
     let holds_of = |report: &Report| report.shards.iter().map(|shard| shard.hold).collect();
     let holds = reports.iter().map(|(broker, report)| (*broker, holds_of(report))).collect();
 
+    let quiet_of = |report: &Report| report.shards.iter().map(|shard| shard.quiet_since).min()?;
+    let quiet = reports.iter().filter_map(|(at, report)| Some((*at, quiet_of(report)?))).collect();
+
     let groups = proven.get(&METADATA_GROUP).into_iter().flat_map(|leader| &leader.stored_groups);
     let stored = BTreeSet::from_iter(groups.copied().map(RaftGroupId));
     if stored.is_empty() {
-        return Point { ends, unproven: vec![METADATA_GROUP], holds };
+        return Point { ends, unproven: vec![METADATA_GROUP], holds, quiet };
     }
     ends.retain(|group, _| stored.contains(group));
 
     let unproven = stored.into_iter().filter(|group| !proven.contains_key(group));
-    Point { ends, unproven: unproven.collect(), holds }
+    Point { ends, unproven: unproven.collect(), holds, quiet }
 }

@@ -29,7 +29,11 @@ impl MetadataState {
             }
             Some(kind) => check(kind).and_then(|()| self.execute(kind)),
         };
-        self.version = before + 1;
+        let has_own_version =
+            answer.is_ok() && matches!(command.kind, Some(CommandKind::Recover(_)));
+        if !has_own_version {
+            self.version = before + 1;
+        }
         answer
     }
 
@@ -101,6 +105,7 @@ impl MetadataState {
             CommandKind::BeginClosing(c) => self.begin_closing(c),
             CommandKind::VoteOnClosing(c) => Ok(self.vote_on_closing(c)),
             CommandKind::ClaimArchive(c) => self.claim_archive(c),
+            CommandKind::Recover(c) => self.recover(c),
             CommandKind::LoseMemory(c) => self.lose_memory(c),
         }
     }

@@ -9,6 +9,11 @@ impl MetadataState {
         self.archives.last()
     }
 
+    /// Returns true if the cluster is demoted, or another one has replaced it.
+    pub fn refuses_clients(&self) -> bool {
+        self.archive().is_some_and(|claim| claim.is_demoted || claim.is_replaced)
+    }
+
     /// The claim to the archive with this id.
     pub fn claim_to(&self, archive: u64) -> Option<&ArchiveClaim> {
         self.archives.iter().find(|claim| claim.archive == archive)

@@ -214,6 +214,24 @@ pub struct ClaimArchive {
     pub expected: Option<ArchiveClaim>,
 }
 
+/// Replaces the metadata of an unused cluster by one with recovered topics; feature level 11.
+#[derive(Clone, PartialEq, prost::Message)]
+#[prost(skip_debug)]
+pub struct Recover {
+    /// The encoded [`MetadataState`]. It contains secrets.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub state: Bytes,
+    /// The command is stale unless the metadata has this version.
+    #[prost(uint64, tag = "2")]
+    pub expected_version: u64,
+}
+
+impl std::fmt::Debug for Recover {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Recover").field(&self.expected_version).finish()
+    }
+}
+
 /// A step of the restore of a backup; feature level 7.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Restore {
@@ -311,7 +329,7 @@ pub struct Command {
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19, 20, 21, 22, 23, 24, \
                 25, 26, 27, 28, 35, 50, 51, 60, 70, 71, 72, 73, 74, 75, 76, 77, 78, 85, 86, 87, 88, 89, \
-                90"
+                90, 91"
     )]
     pub kind: Option<CommandKind>,
     /// Feature level of the command; omitted for the first level. An older broker would otherwise
@@ -472,6 +490,9 @@ pub enum CommandKind {
     /// See [`ClaimArchive`].
     #[prost(message, tag = "90")]
     ClaimArchive(Box<ClaimArchive>),
+    /// See [`Recover`].
+    #[prost(message, tag = "91")]
+    Recover(Recover),
 }
 
 impl Command {

@@ -52,6 +52,8 @@ struct Stored {
     queue_policies: Vec<QueuePolicy>,
     #[prost(message, repeated, tag = "90")]
     archives: Vec<ArchiveClaim>,
+    #[prost(message, optional, tag = "91")]
+    recovery: Option<super::state::Recovery>,
 }
 
 impl MetadataState {
@@ -77,6 +79,7 @@ impl MetadataState {
             group_configs: stored.group_configs.into(),
             losses: stored.losses,
             archives: stored.archives,
+            recovery: stored.recovery,
             queue_policies: stored.queue_policies.into(),
             restores: stored.restores.unwrap_or_default(),
             routes: stored.routes.unwrap_or_default().into(),
@@ -106,6 +109,7 @@ impl MetadataState {
             group_configs: entries(&self.group_configs),
             losses: self.losses.clone(),
             archives: self.archives.clone(),
+            recovery: self.recovery,
             queue_policies: self.queue_policies.all().cloned().collect(),
             restores: Some(self.restores).filter(|ids| *ids != Restores::default()),
             routes: (self.routes != Routes::default()).then(|| (&self.routes).into()),

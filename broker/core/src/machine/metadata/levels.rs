@@ -61,9 +61,12 @@ impl CommandKind {
                     token: _,
                     previous_token: _,
                     is_fenced: _,
+                    is_replaced: _,
+                    is_demoted: _,
                 } = claim;
                 LEVEL_ARCHIVE
             }
+            Self::Recover(Recover { state: _, expected_version: _ }) => LEVEL_ARCHIVE,
             Self::RaiseFirstTerm(_) => LEVEL_KAFKA,
             Self::CreateCoordinators(CreateCoordinators { placements: _ }) => LEVEL_KAFKA,
             Self::DeclareQueue(change) => of_queue(change),

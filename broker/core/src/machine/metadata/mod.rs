@@ -20,6 +20,7 @@
 //! | `coordinators.rs` | the Raft groups that coordinate consumer groups |
 //! | `group_configs.rs` | the configurations of Kafka's groups; the subscriptions of share groups |
 //! | `archive.rs` | the claims to archives |
+//! | `recovery.rs` | the metadata with which a new cluster continues a point of an archive |
 //! | `restore.rs` | the staged topics of a restore, and its commit |
 //! | `placement.rs`, `outages.rs` | the choice of brokers for replicas, and those that it avoids |
 //! | `neighbours.rs` | the brokers that share partitions |
@@ -56,6 +57,7 @@ pub mod plan;
 mod precedence;
 mod queue_policies;
 mod queues;
+mod recovery;
 mod restore;
 mod room;
 pub mod routing;

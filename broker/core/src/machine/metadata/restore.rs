@@ -39,7 +39,7 @@ impl MetadataState {
         Ok(Answer::Done)
     }
 
-    fn close_restore(&mut self) {
+    pub(super) fn close_restore(&mut self) {
         let staged = self.topics.values().filter(|topic| topic.staged.is_some());
         for name in staged.map(|topic| topic.name.clone()).collect::<Vec<_>>() {
             self.remove_topic(&name);

@@ -109,6 +109,7 @@ impl Metadata {
             | CommandKind::RaiseFirstTerm(_)
             | CommandKind::Reassign(_)
             | CommandKind::RecordUse(_)
+            | CommandKind::Recover(_)
             | CommandKind::Register(_)
             | CommandKind::RetractExchange(_)
             | CommandKind::Revoke(_)

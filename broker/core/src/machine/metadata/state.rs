@@ -17,7 +17,7 @@ mod staged;
 mod subscriptions;
 
 pub use adoption::AdoptedGroup;
-pub use archive::ArchiveClaim;
+pub use archive::{ArchiveClaim, Recovery};
 pub use assignment::{Assignment, MoveNote, MoveReason, ReplicaRecord};
 pub use backlog::{BacklogQuota, Expired};
 pub use cleanup::{Cleanup, CleanupPolicy, DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT};
@@ -331,6 +331,8 @@ pub struct MetadataState {
     pub group_configs: OrdMap<String, GroupConfig>,
     /// Claims to archives, the one that was used last at the end; feature level 11.
     pub archives: Vec<ArchiveClaim>,
+    /// Set if the cluster was promoted from a standby; feature level 11.
+    pub recovery: Option<Recovery>,
 }
 
 impl MetadataState {
@@ -367,7 +369,7 @@ impl MetadataState {
     }
 
     /// Brokers that have joined and whose data is not lost.
-    pub(crate) fn running_brokers(&self) -> impl Iterator<Item = &Broker> {
+    pub fn running_brokers(&self) -> impl Iterator<Item = &Broker> {
         let runs = |b: &&Broker| matches!(b.phase(), Phase::Active | Phase::Draining);
         self.brokers.values().filter(runs)
     }

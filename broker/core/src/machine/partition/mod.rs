@@ -240,12 +240,6 @@ impl PartitionState {
         let origins = self.producers.origins.sources().filter_map(tail).collect();
         let forget_stamps = Some(ReusedStamps { origins }.into());
         records.push(Control { forget_stamps, ..Default::default() });
-
-        // The lost entries may have replaced listed segments, which the sweep then deletes.
-        if self.segments.end() > 0 {
-            let archived = Some(Archived::default().into());
-            records.push(Control { archived, ..Default::default() });
-        }
         records
     }
 

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_core::delivery::{Delivery, Mode, NEVER, Policy};
+use weir_core::effects::Refusal;
 use weir_core::entry::Reservation;
 use weir_core::features::{LEVEL_REACH, LEVEL_SAFEGUARDS};
 use weir_core::hash::mix;
@@ -92,6 +93,10 @@ impl Scope {
         resolved: Resolved,
         ready_max: u64,
     ) -> Result<(Self, Delivery, Vec<Reservation>), Error> {
+        if engine.view.metadata().refuses_clients() {
+            return Err(Refusal::Standby.into());
+        }
+
         let Resolved { name, topic, group, subscription, spec } = resolved;
         // before the cursor, which another dispatcher may change while the filter is compiled
         let selection = Selection::compile(engine, filters, group, &name, &topic, &spec).await?;

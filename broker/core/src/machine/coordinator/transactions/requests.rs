@@ -91,6 +91,11 @@ pub enum TransactionCall {
 }
 
 impl TransactionCall {
+    /// Returns true if it changes no transaction.
+    pub(crate) fn only_reads(&self) -> bool {
+        matches!(self, Self::Read(()) | Self::List(_) | Self::Flush(()))
+    }
+
     /// Returns true if it commits what earlier requests have stored.
     pub fn commits_stored(&self) -> bool {
         matches!(

@@ -25,4 +25,24 @@ pub struct ArchiveClaim {
     /// Whether another cluster has created a point, so that this one uploads nothing.
     #[prost(bool, tag = "7")]
     pub is_fenced: bool,
+    /// Whether that is a promoted cluster, and not a copy of this one.
+    #[prost(bool, tag = "8")]
+    pub is_replaced: bool,
+    /// Whether the cluster has stopped for a successor, and has not won a point since.
+    #[prost(bool, tag = "9")]
+    pub is_demoted: bool,
+}
+
+/// How the cluster has begun from a point of an archive; feature level 11.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct Recovery {
+    /// Number of its first point, which has the logs of the recovered groups.
+    #[prost(uint64, tag = "1")]
+    pub point: u64,
+    /// Term of the entries that give these groups their members.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// Groups with ids up to this one are recovered. No object has this id.
+    #[prost(uint64, tag = "3")]
+    pub last_id: u64,
 }

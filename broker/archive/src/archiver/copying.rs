@@ -1,0 +1,196 @@
+//! A standby's copy of a point: its journals and segments under the same names, and the point last.
+//! Every frame that the point needs is checked on the way.
+
+use super::{Archiver, ObjectKind};
+use crate::format::{
+    Block, Footer, JournalName, ObjectWriter, Piece, PiecePlace, Point, StoredEntry, decode_frame,
+    point_key, segment_key,
+};
+use crate::{Archive, ArchiveError};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use prost::Message;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use weir_core::archive::segments::{Segment, SegmentName};
+use weir_core::archive::takeover::NamedSegments;
+use weir_core::eraftpb::Entry;
+use weir_core::ids::RaftGroupId;
+
+/// Limit of the objects that are copied at one time.
+const COPIES_MAX: usize = 8;
+
+/// Segments that the own bucket is known to have, by group. A base names all of them again.
+#[derive(Default)]
+pub(super) struct Copied(BTreeMap<u64, BTreeSet<SegmentName>>);
+
+/// Names the segments of the groups.
+type Named = BTreeMap<u64, NamedSegments>;
+
+impl Archiver {
+    /// Copies a point of the source. The own bucket has all objects of the `earlier` one.
+    pub(super) async fn copy_point(
+        &self,
+        source: &Archive,
+        point: &Point,
+        earlier: Option<&Point>,
+        copied: &mut Copied,
+    ) -> Result<(), ArchiveError> {
+        let (named, rebased) = self.copy_journals(source, point, earlier).await?;
+        self.copy_segments(source, point, &named, copied).await?;
+
+        copied.0.retain(|group, _| point.groups.contains_key(group) && !rebased.contains(group));
+        for (group, named) in named {
+            copied.0.entry(group).or_default().extend(named.segments.iter().map(|at| at.name));
+        }
+
+        let object = ObjectWriter::of(point_key(point.number), point);
+        self.upload(ObjectKind::Point, object).await
+    }
+
+    /// Follows the pieces of each group back to a base, or to the earlier point. Also returns the
+    /// groups of the first kind.
+    async fn copy_journals(
+        &self,
+        source: &Archive,
+        point: &Point,
+        earlier: Option<&Point>,
+    ) -> Result<(Named, BTreeSet<u64>), ArchiveError> {
+        let mut wanted = BTreeMap::<JournalName, Vec<(u64, PiecePlace)>>::new();
+        let want = |wanted: &mut BTreeMap<_, Vec<_>>, group, place: PiecePlace| {
+            let known = earlier.and_then(|earlier| earlier.groups.get(&group));
+            if known.is_none_or(|record| record.last != place) {
+                wanted.entry(place.journal).or_default().push((group, place));
+            }
+        };
+        point.groups.iter().for_each(|(group, record)| want(&mut wanted, *group, record.last));
+
+        let (mut named, mut rebased) = (Named::new(), BTreeSet::new());
+        while let Some(newest) = wanted.last_key_value().map(|(name, _)| name.point) {
+            let journals = wanted.split_off(&JournalName { point: newest, random: 0 });
+            let copies = journals.into_iter().map(|(name, at)| self.copy_journal(source, name, at));
+            let mut copies = stream::iter(copies).buffer_unordered(COPIES_MAX);
+
+            while let Some((pieces, _memory)) = copies.try_next().await? {
+                for Piece { group, base, previous, entries } in pieces {
+                    let entries: Vec<Entry> =
+                        entries.into_iter().filter_map(StoredEntry::into_entry).collect();
+                    named.entry(group).or_default().add(point.archive, base.as_ref(), &entries);
+                    match previous.filter(|_| base.is_none()) {
+                        Some(place) => want(&mut wanted, group, place),
+                        None => _ = rebased.insert(group),
+                    }
+                }
+            }
+        }
+        Ok((named, rebased))
+    }
+
+    /// Returns the pieces at these places, and those before them in the same journal.
+    async fn copy_journal(
+        &self,
+        source: &Archive,
+        name: JournalName,
+        mut places: Vec<(u64, PiecePlace)>,
+    ) -> Result<(Vec<Piece>, Box<dyn Send>), ArchiveError> {
+        let known_bytes = places.iter().map(|(_, place)| place.range().end).max();
+        let memory = self.host.reserve(known_bytes.unwrap_or(0)).await;
+        let key = name.key();
+        let object = source.whole(&key).await?;
+
+        let mut pieces = Vec::new();
+        while let Some((group, place)) = places.pop() {
+            let mut piece: Piece = frame_in(&key, &object, place.range())?;
+            if piece.group != group {
+                return Err(ArchiveError::damaged(&key, "a piece is of another group"));
+            }
+            let is_here = |previous: &mut PiecePlace| previous.journal == name;
+            places.extend(piece.previous.take_if(is_here).map(|previous| (group, previous)));
+            pieces.push(piece);
+        }
+
+        self.upload(ObjectKind::Journal, ObjectWriter::copy_of(key, object)).await?;
+        Ok((pieces, memory))
+    }
+
+    /// A named segment may be gone because the point no longer lists it. Only then is the state of
+    /// its partition needed.
+    async fn copy_segments(
+        &self,
+        source: &Archive,
+        point: &Point,
+        named: &Named,
+        copied: &Copied,
+    ) -> Result<(), ArchiveError> {
+        let mut wanted = Vec::new();
+        for (&group, NamedSegments { segments, start }) in named {
+            let known = copied.0.get(&group);
+            let is_new = |at: &&Segment| known.is_none_or(|known| !known.contains(&at.name));
+            wanted.extend(segments.iter().filter(is_new).map(|at| (group, *at, *start)));
+        }
+
+        let copy = |(group, segment, start)| async move {
+            match self.copy_segment(source, RaftGroupId(group), segment, start).await {
+                Err(error) if error.is_damage() => Ok(Some(group)),
+                outcome => outcome.map(|()| None),
+            }
+        };
+        let copies = stream::iter(wanted).map(copy).buffer_unordered(COPIES_MAX);
+        let doubtful: BTreeSet<Option<u64>> = copies.try_collect().await?;
+
+        for id in doubtful.into_iter().flatten() {
+            let group = RaftGroupId(id);
+            let machine = source.group(group, &point.groups[&id]).await?.machine;
+            let Some(state) = machine.partition() else { continue };
+            for segment in state.segments.segments_in(point.archive) {
+                self.copy_segment(source, group, *segment, state.cut.offset).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// An index is copied after its segments, so they are present if it is.
+    fn copy_segment<'a>(
+        &'a self,
+        source: &'a Archive,
+        group: RaftGroupId,
+        segment: Segment,
+        start: u64,
+    ) -> BoxFuture<'a, Result<(), ArchiveError>> {
+        Box::pin(async move {
+            let key = segment_key(group, segment.name);
+            if segment.extent.end <= start || self.archive.has(&key).await? {
+                return Ok(());
+            }
+
+            if segment.level > 0 {
+                for below in source.footer(group, &segment).await?.segments {
+                    self.copy_segment(source, group, below, start).await?;
+                }
+            }
+
+            let footer = segment.footer_position..segment.footer_position + segment.footer_bytes;
+            let _memory = self.host.reserve(footer.end).await;
+            let checked = async {
+                let object = source.whole(&key).await?;
+                for place in frame_in::<Footer>(&key, &object, footer)?.blocks {
+                    frame_in::<Block>(&key, &object, place.range())?;
+                }
+                Ok::<_, ArchiveError>(object)
+            };
+            let object = checked.await.map_err(|error| error.with_offsets(&segment.extent))?;
+            self.upload(ObjectKind::Segment, ObjectWriter::copy_of(key, object)).await
+        })
+    }
+}
+
+fn frame_in<M: Message + Default>(
+    key: &str,
+    object: &Bytes,
+    range: Range<u64>,
+) -> Result<M, ArchiveError> {
+    let frame = object.get(range.start as usize..range.end as usize);
+    let frame = frame.ok_or_else(|| ArchiveError::damaged(key, "it ends too early"))?;
+    decode_frame(key, object.slice_ref(frame))
+}

@@ -1,0 +1,172 @@
+//! Gives the first replicas of recovered groups their logs.
+
+use super::{Archiver, Event};
+use crate::ArchiveError;
+use crate::format::{BlockPlace, GroupRecord, Point, point_key};
+use futures::{StreamExt as _, stream};
+use std::ops::Range;
+use std::sync::Arc;
+use weir_core::archive::seed::{Seed, SeedPart, Seeded};
+use weir_core::archive::segments::Segment;
+use weir_core::archive::takeover::RecoveredGroup;
+use weir_core::archive::uploads::ArchivedBatch;
+use weir_core::entry::entry_bytes;
+use weir_core::eraftpb::Entry;
+use weir_core::ids::RaftGroupId;
+use weir_core::node::Node;
+
+/// Time between two searches for replicas that wait.
+const SEARCH_MS: u64 = 1_000;
+/// Shortest and longest wait for a replica that is busy.
+const BUSY_MS: Range<u64> = 2..500;
+/// Limit of the groups that are read at one time.
+pub(super) const GROUPS_MAX: usize = 16;
+/// Blocks of a segment that one request downloads.
+const BLOCKS_AT_ONCE: usize = 4;
+
+impl Archiver {
+    pub(super) async fn seed_replicas(&self) {
+        loop {
+            self.host.sleep(SEARCH_MS).await;
+            if let Err(error) = self.seed_all().await {
+                self.host.report(Event::Failed("recover a partition", error));
+            }
+        }
+    }
+
+    /// A damaged group does not keep the others from being recovered.
+    async fn seed_all(&self) -> Result<(), ArchiveError> {
+        let mut seeds = Vec::new();
+        for shard in 0..self.host.shards().count() {
+            seeds.extend(self.host.in_shard(shard, |node| node.seeds()).await?);
+        }
+        let Some(number) = seeds.first().map(|seed| seed.recovery.point) else { return Ok(()) };
+
+        let point = self.archive.point(number).await?;
+        let mut outcomes =
+            stream::iter(seeds).map(|seed| self.seed(seed, &point)).buffer_unordered(GROUPS_MAX);
+        let mut all = Ok(());
+        while let Some(outcome) = outcomes.next().await {
+            all = all.and(outcome);
+        }
+        all
+    }
+
+    /// Reads a group, with the memory for it and for a download.
+    pub(super) async fn read_group(
+        &self,
+        group: RaftGroupId,
+        record: &GroupRecord,
+    ) -> Result<(RecoveredGroup, Box<dyn Send>), ArchiveError> {
+        let blocks = BLOCKS_AT_ONCE as u64 * self.settings.limits.block_bytes;
+        let memory = self.host.reserve(record.chain.bytes + blocks).await;
+        Ok((self.archive.group(group, record).await?, memory))
+    }
+
+    async fn seed(&self, seed: Seed, point: &Point) -> Result<(), ArchiveError> {
+        let missing = || ArchiveError::damaged(&point_key(point.number), "it lacks a partition");
+        let record = point.groups.get(&seed.group.0).ok_or_else(missing)?;
+        let (group, _memory) = self.read_group(seed.group, record).await?;
+        let seed = Arc::new(seed);
+
+        // Only a first pass finds the number of the batches, and thus their indexes.
+        let (mut first, mut count) = (None, 0);
+        let mut downloads = Downloads::of(self, seed.group, &group).await?;
+        while let Some(batches) = downloads.next().await? {
+            count += batches.len() as u64;
+            first = first.or_else(|| batches.into_iter().next().map(|archived| archived.batch));
+        }
+        let base = seed.base(&group.base, first.as_ref().map(|batch| (batch, count)));
+        let last_entries = seed.last_entries(&base, record.chain.index);
+
+        let mut indexes = base.index + 1..;
+        if !self.give(&seed, SeedPart::Base(base.into())).await? {
+            return Ok(());
+        }
+
+        let mut downloads = Downloads::of(self, seed.group, &group).await?;
+        while let Some(batches) = downloads.next().await? {
+            let placed = batches.into_iter().zip(&mut indexes);
+            let entries = placed.map(|(batch, index)| Seed::download(index, batch)).collect();
+            if !self.give(&seed, SeedPart::Entries(entries)).await? {
+                return Ok(());
+            }
+        }
+
+        let journaled = group.entries.into_iter().map(Seed::journaled);
+        for entries in in_parts(journaled, self.settings.limits.block_bytes) {
+            self.give(&seed, SeedPart::Entries(entries)).await?;
+        }
+        self.give(&seed, SeedPart::Entries(last_entries)).await.map(drop)
+    }
+
+    /// Returns false if the replica needs nothing more.
+    async fn give(&self, seed: &Arc<Seed>, part: SeedPart) -> Result<bool, ArchiveError> {
+        let (shard, part) = (self.host.shards().of(seed.group), Arc::new(part));
+        let mut wait_ms = BUSY_MS.start;
+        loop {
+            let (seed, part) = (seed.clone(), part.clone());
+            match self.host.in_shard(shard, move |node: &mut Node| node.seed(&seed, &part)).await? {
+                Seeded::Taken => return Ok(true),
+                Seeded::Done => return Ok(false),
+                Seeded::Later => self.host.sleep(wait_ms).await,
+            }
+            wait_ms = BUSY_MS.end.min(2 * wait_ms);
+        }
+    }
+}
+
+fn in_parts(entries: impl Iterator<Item = Entry>, part_bytes: u64) -> Vec<Vec<Entry>> {
+    let (mut parts, mut bytes) = (Vec::<Vec<Entry>>::new(), 0);
+    for entry in entries {
+        if parts.is_empty() || bytes >= part_bytes {
+            parts.push(Vec::new());
+            bytes = 0;
+        }
+        bytes += entry_bytes(&entry);
+        parts.last_mut().expect("there is one").push(entry);
+    }
+    parts
+}
+
+/// Reads the batches before the base of a partition that must be on the disks.
+struct Downloads<'a> {
+    archiver: &'a Archiver,
+    group: RaftGroupId,
+    offsets: Range<u64>,
+    segments: std::vec::IntoIter<Segment>,
+    /// The segment that is being read, and its remaining blocks.
+    current: Option<(Segment, Vec<BlockPlace>)>,
+}
+
+impl<'a> Downloads<'a> {
+    async fn of(
+        archiver: &'a Archiver,
+        group: RaftGroupId,
+        recovered: &RecoveredGroup,
+    ) -> Result<Self, ArchiveError> {
+        let offsets = Seed::downloads(recovered);
+        let state = recovered.machine.partition().filter(|_| !offsets.is_empty());
+        let listed = state.map_or(&[][..], |state| state.segments.segments());
+
+        let mut segments = archiver.archive.expand(group, listed, offsets.start).await?;
+        segments.retain(|segment| segment.level == 0 && segment.extent.start < offsets.end);
+        Ok(Self { archiver, group, offsets, segments: segments.into_iter(), current: None })
+    }
+
+    async fn next(&mut self) -> Result<Option<Vec<ArchivedBatch>>, ArchiveError> {
+        let archive = &self.archiver.archive;
+        loop {
+            if let Some((segment, blocks)) = self.current.as_mut().filter(|at| !at.1.is_empty()) {
+                let places = Vec::from_iter(blocks.drain(..BLOCKS_AT_ONCE.min(blocks.len())));
+                let mut batches = archive.blocks(self.group, segment, &places).await?.concat();
+                let Range { start, end } = self.offsets;
+                batches.retain(|at| at.batch.end_offset() > start && at.batch.base_offset < end);
+                return Ok(Some(batches));
+            }
+
+            let Some(segment) = self.segments.next() else { return Ok(None) };
+            self.current = Some((segment, archive.footer(self.group, &segment).await?.blocks));
+        }
+    }
+}

@@ -1,0 +1,320 @@
+//! The controller of a standby: it copies the newest points of its source, and decides from which
+//! one a promotion continues.
+
+use super::copying::Copied;
+use super::ownership::Newest;
+use super::{Archiver, Event, ObjectKind};
+use crate::format::{ObjectWriter, Point, ROOT, point_key};
+use crate::{Archive, ArchiveError};
+use std::sync::Arc;
+use weir_core::machine::metadata::state::MetadataState;
+use weir_core::shards::FIRST_SHARD;
+
+/// Rounds after which both buckets are listed again. In between, only the next numbers are read.
+const ROUNDS_UNLISTED_MAX: u32 = 60;
+/// In a bucket of copies, a generation begins at a multiple of this. A copy that arrives late, and
+/// the points that the source has created since, then have lower numbers.
+const GENERATION_GAP: u64 = 1_000_000;
+/// Time between two attempts to fence a source that was away during the promotion.
+const FENCE_RETRY_MS: u64 = 2_000;
+
+/// The point from which a standby continues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promotion {
+    /// The last point of a demoted cluster.
+    Final,
+    /// The newest exact one.
+    Exact,
+    /// The newest one.
+    Latest,
+    /// The one with this number.
+    Point(u64),
+}
+
+/// What makes an unused cluster a standby.
+#[derive(Clone, Default)]
+pub struct Standby {
+    /// The archive that it copies; `None` if it waits at its own.
+    pub source: Option<Archive>,
+    /// Without it, the standby waits.
+    pub promotion: Option<Promotion>,
+    /// Id of the cluster that a promotion fences.
+    pub replaces: Option<String>,
+}
+
+/// What the controller of a standby remembers from round to round.
+#[derive(Default)]
+pub(super) struct Following {
+    own: Newest,
+    source: Newest,
+    copied: Copied,
+    rounds: u32,
+}
+
+fn refused(text: impl Into<String>) -> ArchiveError {
+    ArchiveError::Refused(text.into())
+}
+
+impl Archiver {
+    /// Does one round. Returns true once the cluster is promoted.
+    pub(super) async fn stand_by(
+        &self,
+        standby: &Standby,
+        meta: &MetadataState,
+        known: &mut Following,
+    ) -> Result<bool, ArchiveError> {
+        known.rounds += 1;
+        if known.rounds > ROUNDS_UNLISTED_MAX {
+            *known = Following { copied: std::mem::take(&mut known.copied), ..Default::default() };
+        }
+
+        self.probe().await?;
+        known.own = self.find_newest(&self.archive, &known.own).await?;
+        if let Some(own) = known.own.point.clone() {
+            self.show_copy(&own);
+            if own.cluster_id == meta.cluster_id && own.replaced_by.is_empty() {
+                return self.import(&own).await.map(|()| true);
+            }
+        }
+
+        // The source may be lost with its region.
+        let may_do_without = standby.source.is_some()
+            && known.own.point.is_some()
+            && standby.promotion.is_some_and(|promotion| promotion != Promotion::Final);
+        let source = standby.source.as_ref().unwrap_or(&self.archive);
+        match self.find_newest(source, &known.source).await {
+            Ok(newest) => {
+                known.source = newest;
+                match self.follow(standby, source, meta, known).await {
+                    Err(error) if may_do_without && error.is_damage() => {
+                        self.host.report(Event::Failed("copy the newest point", error));
+                    }
+                    followed => followed?,
+                }
+            }
+            Err(ArchiveError::Bucket(_)) if may_do_without => {}
+            Err(error) => return Err(error),
+        }
+
+        let Some(promotion) = standby.promotion else { return Ok(false) };
+        let newest = known.own.point.clone().expect("a point was copied");
+        check_replaced(standby, meta, known.source.point.as_deref().unwrap_or(&newest))?;
+        let chosen = choose_in(&self.archive, promotion, &newest).await?;
+
+        // Only a listing finds the point if its creation seems to fail.
+        let last = std::mem::take(&mut known.own).number;
+        let number = match standby.source {
+            Some(_) => (last + GENERATION_GAP / 2).next_multiple_of(GENERATION_GAP),
+            None => last + 1,
+        };
+        let first = self.take_over(meta, &chosen, &newest, number).await?;
+        self.import(&first).await.map(|()| true)
+    }
+
+    /// Fences the source if a promotion asks for that, and then copies it.
+    async fn follow(
+        &self,
+        standby: &Standby,
+        source: &Archive,
+        meta: &MetadataState,
+        known: &mut Following,
+    ) -> Result<(), ArchiveError> {
+        let empty = || ArchiveError::Interrupted("the source has no point; check its url".into());
+        let mut newest = known.source.point.clone().ok_or_else(empty)?;
+        self.show_owner(&newest);
+        self.check_own_bucket(source, &newest, known.own.point.as_deref()).await?;
+
+        if let Some(promotion) = standby.promotion {
+            check_replaced(standby, meta, &newest)?;
+            if standby.replaces.is_some() && newest.owner() != meta.cluster_id {
+                // A promotion that is going to be refused must not stop the source.
+                let chosen = choose_in(source, promotion, &newest).await?;
+                self.check_recovery(source, meta, &chosen).await?;
+
+                let may_be_late = standby.source.is_some() && promotion != Promotion::Final;
+                match self.fence(source, meta, &known.source).await {
+                    Err(ArchiveError::Bucket(_)) if may_be_late => {}
+                    fence => {
+                        newest = fence?;
+                        known.source = newest.clone().into();
+                    }
+                }
+            }
+        }
+
+        if standby.source.is_none() {
+            known.own = newest.into();
+            return Ok(());
+        }
+        self.copy_newest(source, standby.promotion, newest, known).await
+    }
+
+    /// Refuses an own bucket whose points are not the source's, because a copy would fence the
+    /// cluster that writes them.
+    async fn check_own_bucket(
+        &self,
+        source: &Archive,
+        newest: &Point,
+        own: Option<&Point>,
+    ) -> Result<(), ArchiveError> {
+        let Some(own) = own else { return Ok(()) };
+        let is_earlier =
+            own.archive == newest.archive && newest.generations.starts_with(&own.generations);
+
+        // The bucket of a former primary ends with a fence, which its successor may not have.
+        let is_shared = own.cluster_id == newest.cluster_id
+            || !own.replaced_by.is_empty()
+            || source.find_point(own.number).await?.is_none_or(|at| at.token == own.token);
+        if is_earlier && is_shared { Ok(()) } else { Err(ArchiveError::InUse(own.owner().into())) }
+    }
+
+    /// Copies the newest point, after the earlier ones that a promotion may need.
+    async fn copy_newest(
+        &self,
+        source: &Archive,
+        promotion: Option<Promotion>,
+        newest: Arc<Point>,
+        known: &mut Following,
+    ) -> Result<(), ArchiveError> {
+        if known.own.point.is_none() {
+            self.copy_root(source).await?;
+        }
+
+        let mut numbers = vec![newest.number];
+        numbers.extend(newest.newest_exact.map(|exact| exact.number));
+        if let Some(Promotion::Point(number)) = promotion {
+            numbers.extend(Some(number).filter(|at| (newest.horizon..newest.number).contains(at)));
+        }
+        numbers.sort_unstable();
+
+        for number in numbers {
+            if number <= known.own.number {
+                continue;
+            }
+            let point = match number == newest.number {
+                true => newest.clone(),
+                false => source.point(number).await?.into(),
+            };
+            self.copy_point(source, &point, known.own.point.as_deref(), &mut known.copied).await?;
+            self.show_copy(&point);
+            known.own = point.into();
+        }
+
+        if known.own.point.as_ref().is_none_or(|own| own.token != newest.token) {
+            let text = "the own bucket has later numbers than the source; waiting for its points";
+            return Err(ArchiveError::Interrupted(text.to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn copy_root(&self, source: &Archive) -> Result<(), ArchiveError> {
+        let root = source.root().await?.ok_or_else(|| ArchiveError::missing(ROOT))?;
+        if self.create(ObjectWriter::of(ROOT.to_owned(), &root)).await? {
+            return Ok(());
+        }
+        Err(ArchiveError::InUse(self.archive.root().await?.unwrap_or_default().cluster_id))
+    }
+
+    /// Creates the source's next point, so that its cluster cannot. It has the same contents as the
+    /// one before it.
+    async fn fence(
+        &self,
+        source: &Archive,
+        meta: &MetadataState,
+        newest: &Newest,
+    ) -> Result<Arc<Point>, ArchiveError> {
+        let before = newest.point.as_deref().expect("the source has a point");
+        let fence = Point {
+            number: newest.number + 1,
+            parent: before.number,
+            token: self.host.random(),
+            replaced_by: meta.cluster_id.clone(),
+            ..before.clone()
+        };
+
+        let object = ObjectWriter::of(point_key(fence.number), &fence);
+        let bytes = object.bytes;
+        if !source.create(object).await? {
+            return Err(ArchiveError::Interrupted("the source has created a later point".into()));
+        }
+        self.host.report(Event::Uploaded(ObjectKind::Point, bytes));
+        Ok(fence.into())
+    }
+
+    /// After a promotion, fences a source that was away until then. Never returns.
+    pub(super) async fn fence_late(&self) {
+        if let Some(Standby { source: Some(source), replaces: Some(replaced), .. }) = &self.standby
+        {
+            loop {
+                match self.try_to_fence(source, replaced).await {
+                    Ok(true) => break,
+                    Ok(false) => {}
+                    Err(error) => {
+                        self.shared.lock().unfenced = Some(error.to_string());
+                        self.host.report(Event::Failed("fence the replaced cluster", error));
+                    }
+                }
+                self.host.sleep(FENCE_RETRY_MS).await;
+            }
+            self.shared.lock().unfenced = None;
+        }
+        std::future::pending().await
+    }
+
+    /// Returns false unless this broker is the controller of the promoted cluster.
+    async fn try_to_fence(&self, source: &Archive, replaced: &str) -> Result<bool, ArchiveError> {
+        let meta = self.host.in_shard(FIRST_SHARD, |node| node.metadata().state().clone()).await?;
+        if meta.recovery.is_none() || self.shared.lock().status.is_none() {
+            return Ok(false);
+        }
+
+        let checking = || "the source has not answered yet".to_owned();
+        self.shared.lock().unfenced.get_or_insert_with(checking);
+        let newest = self.find_newest(source, &Newest::default()).await?;
+        let is_replaced = |point: &Arc<Point>| point.owner() == replaced;
+        if replaced != meta.cluster_id && newest.point.as_ref().is_some_and(is_replaced) {
+            self.fence(source, &meta, &newest).await?;
+        }
+        Ok(true)
+    }
+}
+
+/// Refuses a promotion unless a person has named the cluster that it stops.
+fn check_replaced(
+    standby: &Standby,
+    meta: &MetadataState,
+    newest: &Point,
+) -> Result<(), ArchiveError> {
+    let owner = newest.owner();
+    match &standby.replaces {
+        _ if owner == meta.cluster_id => Ok(()),
+        Some(replaced) if replaced == owner => Ok(()),
+        None if standby.source.is_some() && standby.promotion != Some(Promotion::Final) => Ok(()),
+        _ => Err(refused(format!(
+            "the source belongs to the cluster {owner}; set replaces to that id in order to stop it"
+        ))),
+    }
+}
+
+async fn choose_in(
+    archive: &Archive,
+    promotion: Promotion,
+    newest: &Point,
+) -> Result<Point, ArchiveError> {
+    let number = match promotion {
+        Promotion::Final if !newest.is_final => {
+            return Err(refused("the source has no final point yet; demote it, or promote exact"));
+        }
+        Promotion::Final | Promotion::Latest => return Ok(newest.clone()),
+        Promotion::Exact => {
+            let text = "the archive has no exact point; promote latest";
+            newest.newest_exact.ok_or_else(|| refused(text))?.number
+        }
+        Promotion::Point(number) => number,
+    };
+
+    let point = archive.find_point(number).await?.filter(|_| number >= newest.horizon);
+    point.ok_or_else(|| {
+        refused(format!("the archive lacks point {number}; see weir archive points"))
+    })
+}

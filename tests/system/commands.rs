@@ -1093,9 +1093,13 @@ fn output_that_cannot_be_written_is_an_error_of_every_command() {
     let mail = MAIL.replace("start:", "deadLetter: {maxDeliveries: 5, topic: dead}, start:");
     std::fs::write(&file, format!("{ORDERS}---\n{dead}---\n{mail}")).unwrap();
     let file = file.to_str().unwrap();
-    let served = Cluster::builder().manifests(&manifests).start();
+    let archive = format!("{file}.archive");
+    let served = Cluster::builder().manifests(&manifests).args(["--archive", &archive]).start();
     eventually_blocking("the manifests are applied", || {
         run(&served, &["subscription", "describe", "mail"], "").0 == 0
+    });
+    eventually_blocking("the archive has a point", || {
+        run(&served, &["archive", "points", &archive], "").0 == 0
     });
     good(&served, &["publish", "orders"], "one\ntwo\nthree\n");
     good(&served, &["topic", "apply", "-f", "-"], ADDRESSES);

@@ -2,6 +2,8 @@
 
 mod administration;
 mod amqp;
+mod archive;
+mod archive_restore;
 mod away;
 mod backlogs;
 mod backup;

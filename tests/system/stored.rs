@@ -183,6 +183,22 @@ async fn the_backup_of_0_2_0_is_restored_whole() {
 }
 
 #[tokio::test]
+async fn the_archive_of_format_1_is_restored_whole() {
+    let recording = Recording::named("archive-1");
+    let archive = tempfile::tempdir().unwrap();
+    recording.unpack(archive.path());
+    let cluster = Cluster::builder().brokers(1).kafka().start();
+    let shell = Shell::of(&cluster);
+
+    for command in ["archive verify", "restore --archive"] {
+        shell.run(&format!("weir {command} '{}' -o json", archive.path().display())).unwrap();
+    }
+    for step in recording.steps("restored") {
+        eventually("the archive is served", async || shell.check(step)).await;
+    }
+}
+
+#[tokio::test]
 async fn the_data_of_feature_level_7_opens_whole() {
     opens_whole_and_is_finalized("level-7", "1\n").await;
 }

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use std::process::Command;
 use weir_amqp_client::Properties;
 use weir_backup::format::{Catalog, Item, Reader};
+use weir_core::ids::RaftGroupId;
+use weir_core::storage::{Checkpoint, Store as _, WriteOp};
+use weir_store::rocks::RocksStore;
 
 /// Returns the exit code and the notes.
 fn export(folders: &[PathBuf], to: &Path) -> (i32, String) {
@@ -206,4 +209,44 @@ async fn a_store_with_another_history_is_named() {
     assert!(notes.contains("db.renamed-1 is not read"), "{notes}");
     let (_, notes) = export(&[data, abandoned], &old);
     assert!(notes.contains("db.renamed-1 has committed entries"), "{notes}");
+}
+
+/// Removes the entries of a partition up to the batch at `offset`, and leaves the start of its log.
+fn cut_locally(folder: &Path, group: RaftGroupId, offset: u64) {
+    let store = RocksStore::open(&folder.join("db")).unwrap();
+    let stored = store.load().unwrap().into_iter().find(|stored| stored.group == group).unwrap();
+    let index = store.locate_offset(group, offset).unwrap().unwrap();
+    let term = store.fingerprint(group, index).unwrap().term;
+
+    let next_offset = offset + 1;
+    let checkpoint = Checkpoint { index, term, next_offset, ..stored.checkpoints[0].clone() };
+    let later = stored.checkpoints.iter().filter(|later| later.index > index);
+    let mut ops =
+        Vec::from_iter(later.map(|at| WriteOp::DropCheckpoint { group, index: at.index }));
+    ops.push(WriteOp::PutCheckpoint { group, checkpoint });
+    ops.push(WriteOp::Truncate { group, index, offset: next_offset });
+    store.write(&ops).unwrap();
+    store.sync().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_have_left_the_disk_are_named() {
+    let (cluster, _) = start_with_partitions(1, 1).await;
+    for value in ["a", "b", "c"] {
+        good(&cluster, &["publish", "t", value], "");
+    }
+    let down = cluster.stop();
+    let folder = down.data.path().to_owned();
+    let store = RocksStore::open_for_reading(&folder.join("db")).unwrap();
+    let mut groups = store.load().unwrap().into_iter().map(|stored| stored.group);
+    let group = groups.find(|group| store.locate_offset(*group, 2).unwrap().is_some()).unwrap();
+    drop(store);
+
+    for last in [1, 2] {
+        cut_locally(&folder, group, last);
+        let (notes, offsets) = rescue(std::slice::from_ref(&folder)).await;
+        assert!(notes.contains(&format!("t/0: the offsets 0 to {last} are missing")), "{notes}");
+        assert!(notes.contains("weir restore --archive"), "{notes}");
+        assert_eq!(offsets, Vec::from_iter(last + 1..3));
+    }
 }

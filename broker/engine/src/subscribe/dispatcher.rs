@@ -293,7 +293,7 @@ impl Dispatcher {
                     self.unreadable.ended(&self.scope, &mut self.acks, moved);
                     self.write_acks();
                 }
-                () = self.ahead.receive(&partition) => {}
+                batches = self.ahead.receive() => self.ahead.keep(batches, &partition),
                 () = self.consumers.wake().notified() => self.consumers.resume(&mut self.delivery),
                 command = commands.recv() => {
                     let Some(command) = command else { return Ok(()) };

@@ -117,7 +117,7 @@ async fn run(engine: &Engine, archive: &Archive, standby: Option<&settings::Stan
     tracing::info!(url, interval_ms = settings.interval_ms, "archiving");
     engine.metrics.archive.set_interval(Some(settings.interval_ms));
 
-    let standby = standby.map(|standby| standby_of(engine, &url, standby));
+    let standby = standby.map(|standby| standby_of(engine, archive, standby));
     let own = bucket::open_lazily(&url, Credentials::Own, engine.metrics.clone());
     let host = Arc::new(EngineHost(engine.clone()));
     let archiver = Arc::new(Archiver::new(host, own, settings).with_role(standby, archive.demoted));
@@ -127,9 +127,9 @@ async fn run(engine: &Engine, archive: &Archive, standby: Option<&settings::Stan
     tokio::join!(archiver.run(), log_states(engine));
 }
 
-fn standby_of(engine: &Engine, own_url: &str, standby: &settings::Standby) -> Standby {
-    let is_other = |url: &&str| url.trim_end_matches('/') != own_url.trim_end_matches('/');
-    let source = standby.source.as_ref().map(|source| source.url.as_str()).filter(is_other);
+fn standby_of(engine: &Engine, own: &Archive, standby: &settings::Standby) -> Standby {
+    let source = standby.source.as_ref().filter(|_| !standby.follows_own(own));
+    let source = source.map(|source| source.url.as_str());
     let open = |url| bucket::open_lazily(url, Credentials::OfSource, engine.metrics.clone());
 
     let promotion = standby.promotion().map(|promotion| match promotion {

@@ -176,13 +176,11 @@ impl ReadAhead {
 
     /// Waits for the requested permit, or else for the requested batches; pending if there is no
     /// request.
-    pub(super) async fn receive(&mut self, partition: &PartitionReader) {
-        let Some(request) = &mut self.permit_request else {
-            let batches = self.cold.next().await;
-            return self.keep(batches, partition);
-        };
+    pub(super) async fn receive(&mut self) -> Vec<LogBatch> {
+        let Some(request) = &mut self.permit_request else { return self.cold.next().await };
         self.permit = Some(request.await);
         self.permit_request = None;
+        Vec::new()
     }
 
     /// Reads messages until the credit of all consumers is covered or the turn is over. Returns
@@ -391,7 +389,7 @@ impl ReadAhead {
     }
 
     /// Keeps the first batch, and as many others as the budget allows.
-    fn keep(&mut self, batches: Vec<LogBatch>, partition: &PartitionReader) {
+    pub(super) fn keep(&mut self, batches: Vec<LogBatch>, partition: &PartitionReader) {
         let (mut bytes, mut messages) = (0, 0);
         for (at, batch) in batches.into_iter().enumerate() {
             let held = self.budget.try_take(batch.data.len());

@@ -11,6 +11,7 @@ SUITES = {
     "scenarios": "binary(scenarios)",
     "seeds": "binary(seeds)",
     "compaction": "binary_id(weir-sim)",
+    "segments": "binary(segments)",
     "engine": "binary_id(weir-engine)",
     "gateway": "binary(broker)",
     "peer": "binary_id(weir-peer)",
@@ -22,9 +23,10 @@ SUITES = {
     "store-lib": "binary_id(weir-store)",
 }
 # Builds those programs. With --workspace, the features are those of the ordinary tests.
-TARGETS = "--workspace --lib --test scenarios --test seeds --test broker --test store"
+TARGETS = "--workspace --lib --test scenarios --test seeds --test segments --test broker --test store"
 # All tests of a folder as SUITE/REGEX, the cheapest first. The first matching folder counts.
 FOLDER_TESTS = {
+    "broker/archive/": ["segments/.", "scenarios/archive::", "seeds/the_archive"],
     "broker/engine/": ["engine/subscribe::|access::tests|latest::tests"],
     "broker/gateway/": ["gateway/gateway::"],
     "broker/listeners/": ["queues/.", "gateway/amqp::"],

@@ -119,6 +119,7 @@ impl World {
                 }
             }
             Asked::Administer => {}
+            Asked::Archiver => self.answered_archiver(broker, ticket, reply),
             Asked::Group(sent) => self.answered_member(broker, &sent, reply),
             Asked::Transaction(sent) => self.answered_transactor(*sent, reply),
             Asked::Newer => self.newer.push(reply),
@@ -163,7 +164,7 @@ impl World {
     /// Reads from the subscription's position, at any broker that considers itself the leader, and
     /// acknowledges.
     pub(crate) fn consume(&mut self) {
-        if self.now < self.lull_until {
+        if self.now < self.lull_until || self.consumer_rests() {
             return;
         }
         for partition in 0..self.groups.len() as u32 {
@@ -175,32 +176,43 @@ impl World {
             let Some((_, at)) = self.dice.pick(&leaders) else { continue };
             self.saw_end(at, id);
             let Some(position) = self.position(at, partition) else { continue };
-            let batches = self.read(at, partition, position);
-            let Some(end) = batches.last().map(LogBatch::end_offset) else { continue };
-            for batch in &batches {
-                let place = RecordPosition { partition, offset: batch.base_offset };
-                let Some(value) = self.value_in(&batch.data) else { continue };
-                self.history.push(Event::Read { at: place, value });
+
+            let acknowledge = move |world: &mut World, batches: Vec<LogBatch>| {
+                world.acknowledge(at, partition, position, &batches);
+            };
+            if !self.read_cold(at, id, position, acknowledge) {
+                let batches = self.read(at, partition, position);
+                acknowledge(self, batches);
             }
-            // Some messages are acknowledged out of order.
-            let start = if self.dice.chance(20) { (position + 1).min(end - 1) } else { position };
-            let acked = vec![OffsetRange { start, end }];
-            let mut update =
-                CursorUpdate { subscription: self.subscription, acked, ..Default::default() };
-            let is_enabled = self.hosts[&at]
-                .owner(id)
-                .is_some_and(|node| node.metadata().feature_level() >= LEVEL_REACH);
-            if start > position && is_enabled && !self.mixed {
-                // The oracle compares these parts of the cursor among the replicas.
-                update.rejected.push(Rejected { offset: position, reason: "no".to_owned() });
-                update.losses = Some(Losses { expired: start, overflowed: end });
-            }
-            let ticket = self.ticket(at, Asked::Ack(partition));
-            if let Some(node) = self.owner(at, id) {
-                node.control(ticket, id, &Control { cursors: vec![update], ..Default::default() });
-            }
-            self.pump(at);
         }
+    }
+
+    fn acknowledge(&mut self, at: BrokerId, partition: u32, position: u64, batches: &[LogBatch]) {
+        let id = self.groups[partition as usize];
+        let Some(end) = batches.last().map(LogBatch::end_offset) else { return };
+        for batch in batches {
+            let place = RecordPosition { partition, offset: batch.base_offset };
+            let Some(value) = self.value_in(&batch.data) else { continue };
+            self.history.push(Event::Read { at: place, value });
+        }
+        // Some messages are acknowledged out of order.
+        let start = if self.dice.chance(20) { (position + 1).min(end - 1) } else { position };
+        let acked = vec![OffsetRange { start, end }];
+        let mut update =
+            CursorUpdate { subscription: self.subscription, acked, ..Default::default() };
+        let is_enabled = self.hosts[&at]
+            .owner(id)
+            .is_some_and(|node| node.metadata().feature_level() >= LEVEL_REACH);
+        if start > position && is_enabled && !self.mixed {
+            // The oracle compares these parts of the cursor among the replicas.
+            update.rejected.push(Rejected { offset: position, reason: "no".to_owned() });
+            update.losses = Some(Losses { expired: start, overflowed: end });
+        }
+        let ticket = self.ticket(at, Asked::Ack(partition));
+        if let Some(node) = self.owner(at, id) {
+            node.control(ticket, id, &Control { cursors: vec![update], ..Default::default() });
+        }
+        self.pump(at);
     }
 
     pub(crate) fn position(&self, at: BrokerId, partition: u32) -> Option<u64> {

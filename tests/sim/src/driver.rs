@@ -15,7 +15,7 @@ use weir_core::storage::StoreError;
 
 impl World {
     /// Starts a broker's process with the data on its disk.
-    pub(crate) fn start(&mut self, id: BrokerId) {
+    pub fn start(&mut self, id: BrokerId) {
         let seed = self.dice.roll(u64::MAX);
         let shards = self.shard_count.for_start(seed);
         let host = self.hosts.get_mut(&id).expect("a host");
@@ -135,6 +135,7 @@ impl World {
         self.check_checkpoints(id, &round.ops);
         self.check_not_in_memory(id, &round.ops);
         self.check_ownership(id, shard, &round.ops);
+        self.check_removals(id, &round.ops);
 
         let host = self.hosts.get_mut(&id).expect("a host");
         let pace = if host.slow_until > self.now { 500 } else { ROUND_MS_MAX };

@@ -34,6 +34,7 @@ impl World {
             self.change_versions();
             self.change_policies();
             self.break_shard_or_stream();
+            self.break_archive();
         }
     }
 
@@ -273,7 +274,7 @@ impl World {
         // The first of the writes that were not synced may have reached the disk.
         host.store.crash(if keep == 3 { usize::MAX } else { keep });
         host.shards.clear();
-        host.points = None;
+        host.process = None;
         host.greetings.clear();
         host.failing = false;
         host.restart_at = now + down_ms;

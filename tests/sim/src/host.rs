@@ -1,6 +1,6 @@
 //! One simulated broker: its process, its disk and its clocks.
 
-use crate::points::state::Process;
+use crate::archive::process::Process;
 use crate::shard::Shard;
 use crate::state::{Frame, Greeting, Stream, Work};
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub(crate) struct Host {
     /// Empty while the broker's process is stopped.
     pub(crate) shards: Vec<Shard>,
     /// `None` unless the process runs in a cluster that takes points.
-    pub(crate) points: Option<Process>,
+    pub(crate) process: Option<Process>,
     /// Number of the processes that were started.
     pub(crate) starts: u64,
     pub(crate) store: Arc<MemStore>,
@@ -78,7 +78,7 @@ impl Host {
         Self {
             name,
             shards: Vec::new(),
-            points: None,
+            process: None,
             starts: 0,
             store: Arc::default(),
             plan: None,

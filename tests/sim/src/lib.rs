@@ -17,11 +17,13 @@
 //! | `queues.rs` | declarations of queues, exchanges and bindings |
 //! | `memory.rs` | a memory topic and temporary queues, with their publishers |
 //! | `points/` | pauses that give the state of all groups at one instant |
+//! | `archive/` | the archiver, its bucket, and readers of cold records |
 //! | `oracle.rs`, `inspect.rs` | what must be true at the end, and the state of the cluster |
 //! | `state.rs` | what these parts remember |
 //! | `single.rs` | one core, whose disk and messages a test controls |
 //! | `specs.rs` | arbitrary topics and subscriptions on one broker |
 
+pub mod archive;
 mod balancing;
 mod clients;
 mod compaction;
@@ -127,6 +129,8 @@ pub struct World {
     transactors: Option<transactions::state::Transactors>,
     /// `None` in a cluster that takes no points.
     points: Option<points::state::Points>,
+    /// `None` in a cluster without an archive.
+    archiving: Option<archive::Archiving>,
     /// `None` outside measurements, which have their own delays.
     stopwatch: Option<points::state::Stopwatch>,
     policies: Policies,
@@ -314,6 +318,7 @@ impl World {
             consumers: None,
             transactors: None,
             points: None,
+            archiving: None,
             stopwatch: None,
             policies: Default::default(),
             in_memory: BTreeMap::new(),
@@ -370,14 +375,21 @@ impl World {
 
     /// Forms a cluster that has not run yet again, with other limits.
     pub fn with_limits(mut self, change: impl FnOnce(&mut Limits)) -> Self {
-        assert_eq!(self.now, START_MS, "the cluster has already run");
         change(&mut self.limits);
+        self.with_metadata(|_| {})
+    }
 
-        let meta = self.nodes().next().expect("all brokers run").metadata().clone();
+    /// The same with other metadata.
+    pub fn with_metadata(mut self, change: impl FnOnce(&mut MetadataState)) -> Self {
+        assert_eq!(self.now, START_MS, "the cluster has already run");
+        let node = self.nodes().next().expect("all brokers run");
+        let mut meta = MetadataState::clone(node.metadata());
+        change(&mut meta);
+
         self.hosts.clear();
         self.wire.clear();
         self.dice = Dice(mix(self.seed));
-        self.form(MetadataState::clone(&meta))
+        self.form(meta)
     }
 
     /// The same with another number of shards.
@@ -426,11 +438,12 @@ impl World {
                 self.step(id);
             }
             self.deliver();
-            self.run_points();
+            self.run_processes();
             self.administer();
             self.report_versions();
             self.produce();
             self.consume();
+            self.browse_cold_records();
             self.allocate();
             self.run_members(faults);
             self.run_transactions(faults);

@@ -12,6 +12,7 @@ use weir_core::machine::{MachineKind, StateMachine as _};
 use weir_core::node::Node;
 use weir_core::node::incarnation::Startup;
 use weir_core::replica::Replica;
+use weir_core::replica::tail::LogBatch;
 use weir_core::storage::{Checkpoint, Store as _, WriteOp};
 
 /// Time after the last fault within which the cluster must be healthy, ms.
@@ -185,7 +186,13 @@ impl World {
         let of_partition = |(partition, group): (usize, &weir_core::ids::RaftGroupId)| {
             let group = self.group_at(id, *group)?;
             let log = group.log();
-            let mut records = Vec::new();
+            let record = |batch: LogBatch| Some((batch.base_offset, self.value_in(&batch.data)?));
+            let cold = self.cold_batches(id, group.id(), 0);
+            let start = log.tail().start_offset();
+            let cold_end = cold.last().map_or(start, LogBatch::end_offset);
+            assert!(cold_end >= log.tail().local_start(), "{id} cannot read offset {cold_end}");
+
+            let mut records = Vec::from_iter(cold.into_iter().filter_map(record));
             let mut index = log.oldest()?.index + 1;
             while index <= group.applied() {
                 let entries =
@@ -194,11 +201,8 @@ impl World {
                         host.store.entries(group.id(), index, high, u64::MAX).expect("readable")
                     });
                 index += entries.len() as u64;
-                let batches = entries.iter().filter_map(weir_core::replica::tail::LogBatch::of);
-                records
-                    .extend(batches.filter_map(|b| Some((b.base_offset, self.value_in(&b.data)?))));
+                records.extend(entries.iter().filter_map(LogBatch::of).filter_map(record));
             }
-            let start = log.tail().start_offset();
             Some(Log { of: id.to_string(), partition: partition as u32, start, records })
         };
         self.groups.iter().enumerate().filter_map(of_partition).collect()

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use weir_core::compaction::{Pass, Step};
 use weir_core::effects::PeerMessage;
+use weir_core::entry::entry_bytes;
 use weir_core::ids::{BrokerId, Incarnation, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::coordinator::records::{GroupType, TopicPartition};
 use weir_core::machine::coordinator::requests::Caller;
@@ -49,6 +50,8 @@ pub(crate) enum Asked {
     Administer,
     /// Record or command of the newer version.
     Newer,
+    /// Record or command of an archiver.
+    Archiver,
     /// Request of a member of the consumer group.
     Group(Sent),
     /// Request of a producer with transactions.
@@ -189,6 +192,8 @@ pub(crate) struct Cleaners {
     pub(crate) shards: BTreeMap<BrokerId, usize>,
     /// Brokers that run no pass.
     pub(crate) idle: BTreeSet<BrokerId>,
+    /// Whether values are so large that removing them shrinks a log to a fraction.
+    pub(crate) has_large_values: bool,
     /// The offset that each replica was last seen to have cleaned.
     pub(crate) cleaned: BTreeMap<(BrokerId, RaftGroupId), u64>,
 }
@@ -271,6 +276,8 @@ pub struct Work {
     pub rounds: u64,
     /// Raft messages of partitions that were received.
     pub partition_messages: u64,
+    /// Bytes of the entries and checkpoints in these messages.
+    pub partition_bytes: u64,
     /// Leaders whose announcements were received.
     pub announcements: u64,
     /// All other messages that were received.
@@ -285,7 +292,11 @@ impl Work {
 
     pub(crate) fn count(&mut self, message: &PeerMessage) {
         match message {
-            PeerMessage::Raft(e) if e.group != METADATA_GROUP => self.partition_messages += 1,
+            PeerMessage::Raft(e) if e.group != METADATA_GROUP => {
+                let entries = e.message.entries.iter().map(entry_bytes).sum::<u64>();
+                self.partition_messages += 1;
+                self.partition_bytes += entries + e.message.get_snapshot().data.len() as u64;
+            }
             PeerMessage::Leaders(list) | PeerMessage::LeaderList(list) => {
                 self.announcements += list.len() as u64;
             }

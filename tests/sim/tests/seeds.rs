@@ -3,10 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{RefUnwindSafe, catch_unwind};
 use std::sync::Mutex;
+use weir_archive::archiver::Settings;
+use weir_core::archive::ArchiveLimits;
 use weir_core::archive::points::PointLimits;
 use weir_core::balance::status::{BalanceSettings, MoveReason};
 use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
+use weir_core::hash::mix;
 use weir_core::limits::BalanceLimits;
+use weir_sim::archive::small_settings;
 use weir_sim::{Faults, ShardCount, World};
 
 fn run(seed: u64) -> World {
@@ -260,6 +264,7 @@ fn one_seed_is_one_schedule() {
         let (one, other) = (run(seed), run(seed));
         assert_eq!((one.trace, &one.faults), (other.trace, &other.faults));
         assert_ne!(one.trace, run(seed + 4).trace);
+        assert_eq!(run_with_archive(seed).trace, run_with_archive(seed).trace);
     }
 }
 
@@ -382,4 +387,102 @@ fn acknowledged_records_survive_balancing_whatever_breaks() {
         MoveReason::Cancelled,
     ];
     assert!(reasons.is_superset(&expected.into()) || schedules.len() < 20);
+}
+
+fn archive_settings(seed: u64) -> Settings {
+    let draw = |salt: u64, values: [u64; 3]| values[(mix(mix(seed) ^ salt) % 3) as usize];
+    let usual = small_settings();
+    let limits = ArchiveLimits {
+        object_bytes: draw(1, [2_000, 4_000, 20_000]),
+        merge_bytes: draw(2, [0, 1_000, 4_000]),
+        index_segments: draw(3, [2, 3, 6]) as usize,
+        piece_bytes_max: draw(4, [40_000, 1 << 20, 1 << 20]),
+        ..usual.limits
+    };
+    Settings { limits, history_ms: draw(5, [500, 2_000, 4_000]), ..usual }
+}
+
+fn run_with_archive(seed: u64) -> World {
+    let (brokers, faults) = if seed % 7 == 6 { (3, Faults::Crashes) } else { (5, Faults::All) };
+    let has_transactions = seed % 5 < 2;
+    let has_queues = seed % 5 == 2;
+    let world = match seed % 5 {
+        0 | 1 => World::with_transactions(seed, brokers),
+        2 => World::with_memory_topic(seed, brokers),
+        3 => World::compacted(seed, brokers, seed.is_multiple_of(3)),
+        _ => World::new(seed, brokers, 3)
+            .with_topics(|spec| spec.retention_bytes = [4_000, 30_000, 0][seed as usize % 3]),
+    };
+    let world = world.with_topics(|spec| match seed % 4 {
+        _ if !spec.may_leave_disks() => {}
+        0 => {}
+        1 => spec.local_retention_ms = 500,
+        _ => spec.local_retention_bytes = 1,
+    });
+
+    let mut world = world.varied().with_archive(archive_settings(seed));
+    for step in 0..60 {
+        // Under unceasing faults, there would be few points.
+        if step % 10 == 0 {
+            world.heal();
+        }
+        world.run(400, if step % 10 < 3 { Faults::None } else { faults });
+
+        if step % 3 == 0 {
+            world.upset_balance();
+        }
+        if has_queues {
+            world.use_memory();
+            world.change_queues();
+            world.publish_to_queues();
+        }
+    }
+
+    if seed.is_multiple_of(3) {
+        world.cut_bucket(u64::MAX);
+    }
+    world.finish();
+    if has_transactions {
+        world.check_transactions();
+    }
+    world.check_archive();
+    world
+}
+
+/// Has a fifth as many schedules as the test of records, or `ARCHIVE_RUNS`.
+#[test]
+fn the_archive_has_every_point_and_cold_record_whatever_breaks() {
+    let count = number("ARCHIVE_RUNS").unwrap_or(runs().div_ceil(5));
+    let results = schedules(count, |seed| run_with_archive(seed).faults);
+
+    let sum = |kind| (kind, results.iter().filter_map(|faults| faults.get(kind)).sum::<u64>());
+    let sums = BTreeMap::from(
+        [
+            "exact point",
+            "inexact point",
+            "continued chain",
+            "base after segments",
+            "segment",
+            "index",
+            "segment with aborted batches",
+            "segment with emptied batches",
+            "cold read",
+            "local cut",
+            "copy of only the tail",
+            "swept point",
+            "swept journal",
+            "swept segment",
+            "swept segment of a deleted group",
+            "removal of a tombstone",
+            "lost segment",
+            "broker without the archive",
+            "outage of the bucket",
+            "failed request",
+            "lost response",
+            "late request",
+        ]
+        .map(sum),
+    );
+    println!("{} schedules with an archive: {sums:?}", results.len());
+    assert!(sums.values().all(|sum| *sum > 0) || results.len() < 20);
 }

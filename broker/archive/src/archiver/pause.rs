@@ -17,8 +17,8 @@ use weir_core::shards::FIRST_SHARD;
 const SILENCE_MS: u64 = 400;
 
 impl Archiver {
-    /// Pauses the cluster until a pause is exact, or no attempt is left.
-    pub(super) async fn pause(&self) -> Result<Point, ArchiveError> {
+    /// Pauses the cluster until a pause is exact, or no attempt is left. It needs no bucket.
+    pub async fn pause(&self) -> Result<Point, ArchiveError> {
         let mut taker = Taker::new(self.settings.points, self.host.random());
         let mut running = BTreeSet::new();
         let mut questions = FuturesUnordered::new();

@@ -7,7 +7,7 @@ use crate::ArchiveError;
 use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_key, segment_of};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
-use weir_core::archive::segments::SegmentName;
+use weir_core::archive::segments::{Segment, SegmentName};
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
 
 /// Longest time between two sweeps. With a shorter history, it is that history.
@@ -155,7 +155,7 @@ impl Archiver {
     }
 
     /// Returns the names that a partition can never list again, and the last offset of a listed
-    /// segment that is missing or has another size.
+    /// segment that is missing, has another size, or is an index that cannot be read.
     async fn compare_segments(
         &self,
         horizon: &Point,
@@ -168,21 +168,35 @@ impl Archiver {
         let Some(state) = state else { return Ok(Default::default()) };
 
         let mut damaged = None;
-        for segment in
-            self.archive.expand(group, state.segments.segments(), state.cut.offset).await?
-        {
-            if found.remove(&segment.name) != Some(segment.footer_position + segment.footer_bytes) {
-                let error = ArchiveError::damaged(
-                    &segment_key(group, segment.name),
-                    "it is missing, or has another size",
-                );
-                self.host
-                    .report(Event::Failed("find a segment", error.with_offsets(&segment.extent)));
-                damaged = Some(segment.extent.end - 1);
+        let mut knows_all_names = true;
+        for listed in state.segments.segments() {
+            let segments = match self.archive.expand(group, &[*listed], state.cut.offset).await {
+                Err(error) if error.is_damage() => {
+                    self.host.report(Event::Failed("read an index", error));
+                    damaged = Some(listed.extent.end - 1);
+                    knows_all_names = false;
+                    continue;
+                }
+                expanded => expanded?,
+            };
+
+            for segment in segments {
+                let size = segment.footer_position + segment.footer_bytes;
+                if found.remove(&segment.name) != Some(size) {
+                    self.report_missing(group, &segment);
+                    damaged = Some(segment.extent.end - 1);
+                }
             }
         }
 
         let last = state.segments.last_name();
-        Ok((found.into_keys().filter(|name| *name <= last).collect(), damaged))
+        let unlisted = found.into_keys().filter(|name| knows_all_names && *name <= last);
+        Ok((unlisted.collect(), damaged))
+    }
+
+    fn report_missing(&self, group: RaftGroupId, segment: &Segment) {
+        let key = segment_key(group, segment.name);
+        let error = ArchiveError::damaged(&key, "it is missing, or has another size");
+        self.host.report(Event::Failed("find a segment", error.with_offsets(&segment.extent)));
     }
 }

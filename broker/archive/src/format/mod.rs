@@ -36,9 +36,11 @@ fn checksum(key: &str, message: &[u8]) -> [u8; CHECKSUM_BYTES] {
 }
 
 /// Collects the frames of one object.
-pub(crate) struct ObjectWriter {
-    pub(crate) key: String,
-    pub(crate) parts: Vec<Bytes>,
+pub struct ObjectWriter {
+    /// Its key.
+    pub key: String,
+    /// Its content so far.
+    pub parts: Vec<Bytes>,
     pub(crate) bytes: u64,
 }
 

@@ -93,7 +93,8 @@ pub struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    pub(crate) fn new(group: RaftGroupId, name: SegmentName) -> Self {
+    /// Begins an empty segment.
+    pub fn new(group: RaftGroupId, name: SegmentName) -> Self {
         Self {
             name,
             object: ObjectWriter::new(segment_key(group, name)),
@@ -107,7 +108,7 @@ impl SegmentWriter {
     }
 
     /// Adds the next batches as one block.
-    pub(crate) fn add_block(&mut self, batches: Vec<ArchivedBatch>) {
+    pub fn add_block(&mut self, batches: Vec<ArchivedBatch>) {
         let extents = batches.iter().map(|archived| extent_of(&archived.batch));
         let Some(extent) = extents.reduce(Extent::followed_by) else { return };
 
@@ -122,13 +123,13 @@ impl SegmentWriter {
     }
 
     /// Makes this the index of other segments.
-    pub(crate) fn with_segments(mut self, segments: Vec<Segment>) -> Self {
+    pub fn with_segments(mut self, segments: Vec<Segment>) -> Self {
         self.footer.segments = segments;
         self
     }
 
     /// Returns the object and its descriptor; `None` if it is empty.
-    pub(crate) fn finish(self) -> Option<(ObjectWriter, Segment)> {
+    pub fn finish(self) -> Option<(ObjectWriter, Segment)> {
         let Self { name, mut object, footer } = self;
         let blocks = footer.blocks.iter().map(|block| block.extent);
         let segments = footer.segments.iter().map(|segment| segment.extent);

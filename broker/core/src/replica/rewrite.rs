@@ -36,6 +36,11 @@ impl Replica {
 
     /// Begins to replace all segments whose records are local, if one of them has this offset.
     pub(crate) fn replace_segments(&mut self, offset: u64) {
+        // Each sweep repeats the request, and a rewrite that began anew each time might never end.
+        if self.current_rewrite().is_some_and(|rewrite| rewrite.offsets.contains(&offset)) {
+            return;
+        }
+
         let rewrite = self.new_rewrite().filter(|rewrite| rewrite.offsets.contains(&offset));
         if rewrite.is_some() && self.serves() {
             self.rewrite = rewrite;

@@ -55,13 +55,14 @@ impl World {
 
     /// The batch that publishes a value.
     pub(crate) fn batch_of(&self, value: u64, stamp: ProducerStamp) -> Vec<u8> {
-        if self.compaction.is_none() {
+        let Some(cleaners) = &self.compaction else {
             return synthetic(1, Some(stamp), &value.to_be_bytes());
-        }
+        };
+        let repetitions = if cleaners.has_large_values { 100 } else { 1 };
         let (key, is_tombstone) = key_of(&value);
         let record = Record {
             key: Some(key.to_string().into()),
-            value: (!is_tombstone).then(|| "value".into()),
+            value: (!is_tombstone).then(|| "value".repeat(repetitions).into()),
             timestamp_ms: value as i64,
             ..Default::default()
         };

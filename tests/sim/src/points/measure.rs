@@ -51,8 +51,8 @@ pub fn measure(seed: u64, conditions: Conditions, count: usize) -> Figures {
     run.world.points().next_at = begun;
     while run.world.points().taken.len() < count {
         run.advance_under_load();
-        let processes = run.world.hosts.values().filter_map(|host| host.points.as_ref());
-        closed_ms += processes.filter(|process| process.gate.is_closed()).count();
+        let processes = run.world.hosts.values().filter_map(|host| host.process.as_ref());
+        closed_ms += processes.filter(|process| process.gate.rules.is_closed()).count();
         assert!(run.world.now - begun < count as u64 * INTERVAL_MS as u64, "points do not end");
     }
     let duration_ms = run.world.now - begun;
@@ -158,7 +158,7 @@ impl Run {
             }
         }
         world.deliver();
-        world.run_points();
+        world.run_processes();
     }
 
     fn stall(&mut self) {

@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use weir_core::archive::points::verdict::Point;
+use weir_core::archive::uploads::ArchivedBatch;
+use weir_core::batch::is_transactional;
 use weir_core::effects::Round;
 use weir_core::entry::EntryContext;
 use weir_core::eraftpb::{Entry, EntryType};
@@ -16,8 +18,10 @@ use weir_core::machine::Machine;
 use weir_core::machine::channel::Taken;
 use weir_core::machine::coordinator::transactions::requests::TransactionCounts;
 use weir_core::machine::metadata::state::MetadataState;
+use weir_core::machine::partition::PartitionState;
 use weir_core::node::Node;
 use weir_core::replica::Replica;
+use weir_core::replica::tail::LogBatch;
 use weir_core::storage::{Checkpoint, WriteOp};
 
 /// A log begins after a checkpoint at index 1.
@@ -26,6 +30,7 @@ const FIRST_INDEX: u64 = 2;
 /// A committed entry, and parts of the state after it.
 #[derive(Default)]
 struct Committed {
+    entry: Entry,
     /// The turn in which a replica first wrote it. Its proposal was no later.
     written: u64,
     /// The turn in which a leader or follower first applied it. No client saw it earlier.
@@ -42,15 +47,30 @@ struct Committed {
 
 /// The committed entries of a group, replayed on a machine of its own.
 struct Log {
+    /// The state before the first entry.
+    origin: Checkpoint,
     machine: Machine,
     entries: Vec<Committed>,
+    /// The batches of a partition. The flags are those of their transactions' ends.
+    batches: Vec<ArchivedBatch>,
+    /// Number of the batches before the stable offset.
+    decided: usize,
 }
 
 impl Log {
     fn empty(replica: &Replica) -> Self {
         let first = Checkpoint { kind: replica.machine().kind().stored(), ..Default::default() };
         let machine = Machine::decode(replica.id(), Some(&first), LEVEL_MAX).expect("it is empty");
-        Self { machine, entries: Vec::new() }
+        Self::of(machine)
+    }
+
+    fn of(machine: Machine) -> Self {
+        let origin = Checkpoint {
+            kind: machine.kind().stored(),
+            state: machine.encode(),
+            ..Default::default()
+        };
+        Self { origin, machine, entries: Vec::new(), batches: Vec::new(), decided: 0 }
     }
 
     fn next_index(&self) -> u64 {
@@ -63,7 +83,13 @@ impl Log {
         }
 
         let append_time_ms = EntryContext::of(entry).map(|context| context.append_time_ms);
-        let mut committed = Committed { written, visible, append_time_ms, ..Default::default() };
+        let mut committed = Committed {
+            entry: entry.clone(),
+            written,
+            visible,
+            append_time_ms,
+            ..Default::default()
+        };
         match &self.machine {
             Machine::Metadata(state) => committed.metadata = Some(state.clone()),
             Machine::Partition(state) => committed.taken = state.transactions.taken.clone(),
@@ -76,6 +102,22 @@ impl Log {
             }
         }
         self.entries.push(committed);
+        self.add_batch(entry);
+    }
+
+    /// The state forgets aborted batches later, so each is judged as soon as it is decided.
+    fn add_batch(&mut self, entry: &Entry) {
+        let Some(state) = self.machine.partition() else { return };
+        self.batches
+            .extend(LogBatch::of(entry).map(|batch| ArchivedBatch { batch, is_aborted: false }));
+
+        while let Some(ArchivedBatch { batch, is_aborted }) = self.batches.get_mut(self.decided)
+            && batch.end_offset() <= state.stable_offset()
+        {
+            *is_aborted = is_transactional(&batch.data)
+                && state.transactions.aborted().hides(batch.base_offset, batch.end_offset());
+            self.decided += 1;
+        }
     }
 
     fn decided_before(&self, time_ms: u64) -> u64 {
@@ -94,7 +136,7 @@ pub(crate) struct Oracle {
 
 impl Oracle {
     pub(super) fn new(first: Arc<MetadataState>) -> Self {
-        let log = Log { machine: Machine::Metadata(first), entries: Vec::new() };
+        let log = Log::of(Machine::Metadata(first));
         Self { turn: 0, written: BTreeMap::new(), logs: [(METADATA_GROUP, log)].into() }
     }
 
@@ -121,9 +163,38 @@ impl Oracle {
         }
     }
 
+    /// The newest metadata.
+    pub(crate) fn metadata(&self) -> &MetadataState {
+        self.logs[&METADATA_GROUP].machine.metadata().expect("it is the metadata")
+    }
+
+    /// The newest state of a partition.
+    pub(crate) fn partition(&self, group: RaftGroupId) -> Option<&PartitionState> {
+        self.logs.get(&group)?.machine.partition()
+    }
+
+    /// The index and the state before the first entry of a group.
+    pub(crate) fn origin(&self, group: RaftGroupId) -> (u64, Machine) {
+        let machine = Machine::decode(group, Some(&self.logs[&group].origin), LEVEL_MAX);
+        (FIRST_INDEX - 1, machine.expect("it was encoded"))
+    }
+
+    /// A committed entry, as it was proposed.
+    pub(crate) fn entry(&self, group: RaftGroupId, index: u64) -> Option<&Entry> {
+        let at = index.checked_sub(FIRST_INDEX)? as usize;
+        Some(&self.logs.get(&group)?.entries.get(at)?.entry)
+    }
+
+    /// The decided batches of a partition, from the one that contains an offset.
+    pub(crate) fn decided(&self, group: RaftGroupId, offset: u64) -> &[ArchivedBatch] {
+        let log = &self.logs[&group];
+        let decided = &log.batches[..log.decided];
+        &decided[decided.partition_point(|at| at.batch.end_offset() <= offset)..]
+    }
+
     /// Checks a point that was begun after the turn `begun`. The cluster must have recovered since.
-    pub(super) fn check(&self, point: &Point, begun: u64) {
-        let newest = self.logs[&METADATA_GROUP].machine.metadata().expect("it is the metadata");
+    pub(crate) fn check(&self, point: &Point, begun: u64) {
+        let newest = self.metadata();
         for (group, end) in point.ends.iter().filter(|(group, _)| !newest.is_deleted(**group)) {
             let end = end.index;
             assert!(end < self.logs[group].next_index(), "{end} of {group} was never committed");

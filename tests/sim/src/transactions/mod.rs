@@ -194,8 +194,9 @@ impl World {
     }
 
     /// Returns what a reader of a replica sees from an offset on.
-    fn visible(&self, at: BrokerId, id: RaftGroupId, mut offset: u64) -> Vec<LogBatch> {
-        let mut all = Vec::new();
+    fn visible(&self, at: BrokerId, id: RaftGroupId, from: u64) -> Vec<LogBatch> {
+        let mut all = self.cold_batches(at, id, from);
+        let mut offset = all.last().map_or(from, LogBatch::end_offset);
         let Some(tail) = self.group_at(at, id).map(|g| g.log().tail()) else { return all };
         let store = &*self.hosts[&at].store;
         let stored = |offset| tail.read_stored(store, id, Isolation::Committed, offset, 2_000).ok();

@@ -2,6 +2,7 @@
 //! file has what several subjects share. See `seeds.rs` for random schedules.
 
 mod announcements;
+mod archive;
 mod balancing;
 mod catch_up;
 mod checkpoints;

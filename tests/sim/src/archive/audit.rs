@@ -1,0 +1,217 @@
+//! What must be true whenever an object is created or deleted, or a record leaves a disk.
+
+use super::bucket::{Inspection, at_once};
+use super::recovery::Recovery;
+use crate::World;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use weir_archive::Archive;
+use weir_archive::format::{GroupRecord, Point, point_key, point_number, segment_key, segment_of};
+use weir_core::archive::segments::Segment;
+use weir_core::archive::uploads::ArchivedBatch;
+use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
+use weir_core::storage::WriteOp;
+
+/// What the checks remember of the points that this cluster has created.
+#[derive(Default)]
+pub(super) struct Audit {
+    /// All points, including the swept ones.
+    pub(super) points: Vec<Point>,
+    /// For each key, the newest point that needs its object.
+    needed_by: BTreeMap<String, u64>,
+    /// The newest record of each group, with the keys that it needs.
+    pub(super) newest: BTreeMap<RaftGroupId, (GroupRecord, BTreeSet<String>)>,
+    /// The batches of the segments that were checked, by key.
+    segments: BTreeMap<String, Arc<[ArchivedBatch]>>,
+    /// The groups as they were read. No replica may have applied their last entries by then.
+    pub(super) recoveries: Vec<Recovery>,
+}
+
+impl Audit {
+    fn horizon(&self) -> u64 {
+        self.points.last().map_or(0, |point| point.horizon)
+    }
+}
+
+/// Points.
+impl World {
+    /// Reads a new point whole.
+    pub(super) fn check_creation(&mut self, key: &str) {
+        // A request that was very late may create a swept point again.
+        let horizon = self.archiving().audit.horizon();
+        let Some(number) = point_number(key).filter(|number| *number >= horizon) else { return };
+        let archive = Archive::new(Inspection::of(&self.bucket()));
+        let point = at_once(archive.point(number)).expect("it was just created");
+        self.check_succession(&point);
+
+        // The metadata says which of the other groups count.
+        self.check_group(&point, METADATA_GROUP);
+        let recoveries = &self.archiving().audit.recoveries;
+        let meta = recoveries.iter().rev().find_map(|read| read.group.machine.metadata());
+        let meta = meta.expect("it was just read").clone();
+
+        let groups = point.groups.keys().copied().map(RaftGroupId);
+        for group in groups.filter(|group| *group != METADATA_GROUP && !meta.is_deleted(*group)) {
+            self.check_group(&point, group);
+        }
+
+        self.count(if point.is_exact() { "exact point" } else { "inexact point" });
+        let audit = &mut self.archiving().audit;
+        let is_first = point.generations.contains(&number);
+        audit.needed_by.insert(point_key(number), if is_first { u64::MAX } else { number });
+        audit.points.push(point);
+    }
+
+    /// The points form one line, whose horizon passes neither the history nor the last exact point.
+    fn check_succession(&mut self, point: &Point) {
+        let archiving = self.archiving();
+        let points = &archiving.audit.points;
+        let Point { number, horizon, .. } = *point;
+        let parent = points.last().map_or(0, |parent| parent.number);
+        assert_eq!((point.parent, number), (parent, parent + 1), "the archive has two owners");
+        assert!(horizon >= archiving.audit.horizon(), "point {number} moves the horizon back");
+
+        if let Some(passed) = points.iter().rfind(|earlier| earlier.number < horizon) {
+            let age_ms = point.time_ms - passed.time_ms;
+            assert!(age_ms > archiving.settings.history_ms, "point {number} shortens the history");
+
+            let is_kept = |exact: &Point| exact.is_exact() && exact.number >= horizon;
+            assert!(points.iter().chain([point]).any(is_kept), "no exact point is left");
+        }
+    }
+
+    fn check_group(&mut self, point: &Point, group: RaftGroupId) {
+        let record = point.groups[&group.0];
+        let known = self.archiving().audit.newest.remove(&group);
+        let keys = match known {
+            Some((known, keys)) if known == record => keys,
+            _ => {
+                let index = known.map_or(0, |(known, _)| known.chain.index);
+                assert!(record.chain.index >= index, "point {} takes {group} back", point.number);
+                self.recover(point, group, &record)
+            }
+        };
+
+        let archiving = self.archiving();
+        for key in &keys {
+            let exists = archiving.bucket.get(key, None).is_some();
+            assert!(exists, "point {} lacks {key}", point.number);
+            archiving.audit.needed_by.insert(key.clone(), point.number);
+        }
+        archiving.audit.newest.insert(group, (record, keys));
+    }
+
+    /// Reads a group as a recovery would. Returns the keys that it needs.
+    fn recover(
+        &mut self,
+        point: &Point,
+        id: RaftGroupId,
+        record: &GroupRecord,
+    ) -> BTreeSet<String> {
+        let inspection = Inspection::of(&self.bucket());
+        let archive = Archive::new(inspection.clone());
+        let unreadable = format!("group {id} of point {} cannot be read", point.number);
+        let group = at_once(archive.group(id, record)).expect(&unreadable);
+
+        let listed = group.machine.partition().map(|state| {
+            let segments = state.segments.segments_in(point.archive);
+            at_once(archive.expand(id, segments, state.cut.offset)).expect(&unreadable)
+        });
+        let mut keys = inspection.keys.lock().clone();
+        let mut segments = Vec::new();
+        for segment in listed.into_iter().flatten() {
+            keys.insert(segment_key(id, segment.name));
+            segments.push(self.checked_segment(&archive, id, &segment));
+        }
+
+        if record.base.number < point.number {
+            self.count("continued chain");
+        } else if record.chain.base_offset > 0 {
+            self.count("base after segments");
+        }
+        let (number, record) = (point.number, *record);
+        self.archiving().audit.recoveries.push(Recovery { number, id, record, group, segments });
+        keys
+    }
+
+    fn checked_segment(
+        &mut self,
+        archive: &Archive,
+        group: RaftGroupId,
+        segment: &Segment,
+    ) -> Arc<[ArchivedBatch]> {
+        let key = segment_key(group, segment.name);
+        if let Some(batches) = self.archiving().audit.segments.get(&key) {
+            return batches.clone();
+        }
+
+        let batches = at_once(archive.batches(group, segment)).expect("a point lists the segment");
+        self.check_batches(group, &batches);
+        self.count(if segment.level == 0 { "segment" } else { "index" });
+        if batches.iter().any(|batch| batch.is_aborted) {
+            self.count("segment with aborted batches");
+        }
+        if batches.iter().any(|archived| weir_records::is_emptied(&archived.batch.data)) {
+            self.count("segment with emptied batches");
+        }
+
+        let batches = Arc::<[_]>::from(batches);
+        self.archiving().audit.segments.insert(key, batches.clone());
+        batches
+    }
+}
+
+/// Deletions.
+impl World {
+    /// Neither a recoverable point nor the present state may need the object.
+    pub(super) fn check_deletion(&mut self, key: &str) {
+        let audit = &self.archiving().audit;
+        if let Some(point) = audit.needed_by.get(key) {
+            assert!(*point < audit.horizon(), "{key} is deleted, although point {point} needs it");
+        }
+
+        let Some((group, name)) = segment_of(key) else {
+            return self.count(if key.starts_with("journals") {
+                "swept journal"
+            } else {
+                "swept point"
+            });
+        };
+        if self.oracle().metadata().is_deleted(group) {
+            return self.count("swept segment of a deleted group");
+        }
+
+        let archive = Archive::new(Inspection::of(&self.bucket()));
+        let state = self.oracle().partition(group).expect("it has had records");
+        let listed = at_once(archive.expand(group, state.segments.segments(), state.cut.offset));
+        let is_listed = listed.expect("its indexes exist").iter().any(|at| at.name == name);
+        assert!(!is_listed, "{key} is deleted, although its partition lists it");
+        self.count("swept segment");
+    }
+
+    /// A retained record leaves a disk only if it is in a segment of a point.
+    pub(crate) fn check_removals(&mut self, at: BrokerId, ops: &[WriteOp]) {
+        if self.archiving.is_none() {
+            return;
+        }
+
+        for op in ops {
+            let (kind, group, offset) = match op {
+                WriteOp::Truncate { group, offset, .. } => ("local cut", *group, *offset),
+                WriteOp::Install { group, checkpoint } => {
+                    ("copy of only the tail", *group, checkpoint.next_offset)
+                }
+                _ => continue,
+            };
+            let Some(state) = self.oracle().partition(group) else { continue };
+            if state.cut.offset >= offset {
+                continue;
+            }
+
+            let newest = self.archiving().audit.newest.get(&group);
+            let covered = newest.map_or(0, |(record, _)| record.covered_offset);
+            assert!(offset <= covered, "{at} drops {group} up to {offset}; points have {covered}");
+            self.count(kind);
+        }
+    }
+}

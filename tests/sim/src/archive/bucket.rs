@@ -1,0 +1,215 @@
+//! A bucket in memory, which is slow, fails, and carries out requests that it has reported as failed.
+
+use super::tasks::Link;
+use crate::World;
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, ready};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use weir_archive::Objects;
+
+/// Longest time of a request or a response without faults, ms.
+const TRANSIT_MS_MAX: u64 = 20;
+/// The same for a slow one.
+const SLOW_MS_MAX: u64 = 1_000;
+/// Longest time after which a request that has failed still takes effect, ms. It exceeds a history.
+const LATE_MS_MAX: u64 = 8_000;
+
+#[derive(Default)]
+struct Contents {
+    objects: BTreeMap<String, Bytes>,
+    /// Objects that the brokers no longer find. The checks still read them.
+    lost: BTreeSet<String>,
+}
+
+/// The objects. Clones share them.
+#[derive(Clone, Default)]
+pub struct Bucket(Arc<Mutex<Contents>>);
+
+impl Bucket {
+    /// The keys and sizes of the objects below a folder, except lost ones.
+    pub fn list(&self, folder: &str) -> Vec<(String, u64)> {
+        let Contents { objects, lost } = &*self.0.lock();
+        let below = objects.range(folder.to_owned()..).take_while(|(k, _)| k.starts_with(folder));
+        let found = below.filter(|(key, _)| !lost.contains(*key));
+        found.map(|(key, object)| (key.clone(), object.len() as u64)).collect()
+    }
+
+    /// Hides an object from the brokers.
+    pub fn lose(&self, key: &str) {
+        self.0.lock().lost.insert(key.to_owned());
+    }
+
+    pub(super) fn is_lost(&self, key: &str) -> bool {
+        self.0.lock().lost.contains(key)
+    }
+
+    /// Also returns a lost object.
+    pub(super) fn get(&self, key: &str, range: Option<Range<u64>>) -> Option<Bytes> {
+        let object = self.0.lock().objects.get(key)?.clone();
+        let Range { start, end } = range.unwrap_or(0..u64::MAX);
+        let within = |position: u64| position.min(object.len() as u64) as usize;
+        Some(object.slice(within(start)..within(end)))
+    }
+}
+
+/// What goes wrong between a cluster and its bucket.
+#[derive(Default)]
+pub(super) struct BucketWeather {
+    /// Every request fails until then.
+    pub(super) away_until: u64,
+    /// Share of the requests with one of the other faults.
+    pub(super) fault_percent: u64,
+}
+
+/// The way from a broker to the bucket.
+pub(super) struct Connection(pub(super) Link);
+
+impl Connection {
+    fn request<T: Send + 'static>(
+        &self,
+        effect: impl FnOnce(&mut World) -> T + Send + 'static,
+    ) -> BoxFuture<'static, Result<T, String>> {
+        let response = self.0.request(move |world, sender| {
+            let (request_ms, response_ms) = world.bucket_delays();
+            let now = world.now;
+            let wire = &mut world.points().wire;
+
+            match (request_ms, response_ms) {
+                (Some(request_ms), Ok(response_ms)) => wire.add(now + request_ms, move |world| {
+                    let outcome = effect(world);
+                    let due = world.now + response_ms;
+                    world.points().wire.add(due, move |_| drop(sender.send(outcome)));
+                }),
+                (_, Ok(failure_ms) | Err(failure_ms)) => {
+                    if let Some(request_ms) = request_ms {
+                        wire.add(now + request_ms, move |world| drop(effect(world)));
+                    }
+                    wire.add(now + failure_ms, move |_| drop(sender));
+                }
+            }
+        });
+        response.map(|response| response.ok_or_else(|| "the bucket fails".to_owned())).boxed()
+    }
+}
+
+impl Objects for Connection {
+    fn create<'a>(
+        &'a self,
+        key: &'a str,
+        parts: Vec<Bytes>,
+    ) -> BoxFuture<'a, Result<bool, String>> {
+        let key = key.to_owned();
+        self.request(move |world| world.create_object(key, parts.concat().into()))
+    }
+
+    fn get<'a>(
+        &'a self,
+        key: &'a str,
+        range: Option<Range<u64>>,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
+        let key = key.to_owned();
+        self.request(move |world| {
+            let bucket = world.bucket();
+            bucket.get(&key, range).filter(|_| !bucket.is_lost(&key))
+        })
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
+        let folder = folder.to_owned();
+        self.request(move |world| world.bucket().list(&folder))
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        let key = key.to_owned();
+        self.request(move |world| world.delete_object(&key))
+    }
+}
+
+impl World {
+    /// Returns the time after which a request takes effect, if it does, and that of its response.
+    /// The time of a failure counts from the request.
+    fn bucket_delays(&mut self) -> (Option<u64>, Result<u64, u64>) {
+        let BucketWeather { away_until, fault_percent } = self.archiving().weather;
+        let request_ms = self.dice.roll(TRANSIT_MS_MAX);
+        let response_ms = self.dice.roll(TRANSIT_MS_MAX);
+        if self.now < away_until {
+            return (None, Err(self.dice.roll(SLOW_MS_MAX)));
+        }
+        if !self.dice.chance(fault_percent) {
+            return (Some(request_ms), Ok(response_ms));
+        }
+
+        let (fault, request_ms, response_ms) = match self.dice.roll(5) {
+            0 => ("failed request", None, Err(response_ms)),
+            1 => ("lost response", Some(request_ms), Err(request_ms + response_ms)),
+            2 => ("late request", Some(self.dice.roll(LATE_MS_MAX)), Err(response_ms)),
+            3 => ("slow request", Some(self.dice.roll(SLOW_MS_MAX)), Ok(response_ms)),
+            _ => ("slow response", Some(request_ms), Ok(self.dice.roll(SLOW_MS_MAX))),
+        };
+        self.count(fault);
+        (request_ms, response_ms)
+    }
+
+    fn create_object(&mut self, key: String, object: Bytes) -> bool {
+        self.count("request to create an object");
+        let bucket = self.bucket();
+        if let Some(existing) = bucket.get(&key, None) {
+            return existing == object;
+        }
+
+        self.note(&[object.len() as u64]);
+        bucket.0.lock().objects.insert(key.clone(), object);
+        self.check_creation(&key);
+        true
+    }
+
+    fn delete_object(&mut self, key: &str) {
+        self.check_deletion(key);
+        self.bucket().0.lock().objects.remove(key);
+    }
+}
+
+/// The bucket as the checks read it: at once, and without faults.
+pub(super) struct Inspection {
+    bucket: Bucket,
+    /// The keys that were read.
+    pub(super) keys: Mutex<BTreeSet<String>>,
+}
+
+impl Inspection {
+    pub(super) fn of(bucket: &Bucket) -> Arc<Self> {
+        Arc::new(Self { bucket: bucket.clone(), keys: Mutex::default() })
+    }
+}
+
+impl Objects for Inspection {
+    fn create<'a>(&'a self, key: &'a str, _: Vec<Bytes>) -> BoxFuture<'a, Result<bool, String>> {
+        panic!("a reader creates {key}")
+    }
+
+    fn get<'a>(
+        &'a self,
+        key: &'a str,
+        range: Option<Range<u64>>,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
+        self.keys.lock().insert(key.to_owned());
+        ready(Ok(self.bucket.get(key, range))).boxed()
+    }
+
+    fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
+        ready(Ok(self.bucket.list(folder))).boxed()
+    }
+
+    fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        panic!("a reader deletes {key}")
+    }
+}
+
+/// Returns the result of a read of an [`Inspection`].
+pub(super) fn at_once<T>(read: impl Future<Output = T>) -> T {
+    read.now_or_never().expect("an inspection never waits")
+}

@@ -1,0 +1,72 @@
+//! Faults of the bucket, and what makes records cold.
+
+use crate::World;
+use weir_archive::format::segment_of;
+use weir_core::ids::BrokerId;
+
+impl World {
+    /// Every request to the bucket fails for `ms`. [`World::heal`] does not end that, because a
+    /// cluster must recover without its bucket.
+    pub fn cut_bucket(&mut self, ms: u64) {
+        self.count("outage of the bucket");
+        self.archiving().weather.away_until = self.now.saturating_add(ms);
+    }
+
+    /// Ends all faults of the bucket's requests.
+    pub fn heal_bucket(&mut self) {
+        self.archiving().weather = Default::default();
+    }
+
+    /// Restarts a broker, which has no archive in its settings for `ms`.
+    pub fn restart_without_archive(&mut self, at: BrokerId, ms: u64) {
+        self.count("broker without the archive");
+        let until = self.now + ms;
+        self.archiving().off_until.insert(at, until);
+        self.crash(at);
+    }
+
+    pub(crate) fn break_archive(&mut self) {
+        if self.archiving.is_none() {
+            return;
+        }
+
+        let ms = self.dice.roll(5_000);
+        match self.dice.roll(3_000) {
+            0 => self.cut_bucket(ms),
+            1..=6 => self.archiving().weather.fault_percent = ms % 20,
+            7..=8 => self.archiving().consumer_rests_until = self.now + 3 * ms,
+            9..=14 => self.fill_disk(),
+            15..=17 if self.compaction.is_some() => self.lose_segment(),
+            18 => {
+                let at = self.any();
+                self.restart_without_archive(at, 2 * ms);
+            }
+            _ => {}
+        }
+    }
+
+    /// Tells a broker that its disk is nearly full, until it restarts.
+    fn fill_disk(&mut self) {
+        let at = self.any();
+        if let Some(node) = self.node(at) {
+            node.set_disk_size(1_000_000, 250_000);
+        }
+    }
+
+    /// A compacted partition has all its records on disk, so it can replace any segment.
+    fn lose_segment(&mut self) {
+        let group = self.group();
+        let keys = self.archiving().audit.newest.get(&group).into_iter().flat_map(|(_, keys)| keys);
+        let segments = Vec::from_iter(keys.filter(|key| segment_of(key).is_some()).cloned());
+
+        if let Some(key) = self.dice.pick(&segments) {
+            self.count("lost segment");
+            self.bucket().lose(&key);
+        }
+    }
+
+    /// Returns true while the consumer lets its backlog grow cold.
+    pub(crate) fn consumer_rests(&self) -> bool {
+        self.archiving.as_ref().is_some_and(|archiving| self.now < archiving.consumer_rests_until)
+    }
+}

@@ -1,0 +1,290 @@
+//! The archive under single faults, and what it costs. All times are simulated.
+
+use super::*;
+use weir_archive::archiver::{Settings, State};
+use weir_archive::format::{Point, SEGMENTS, segment_key};
+use weir_core::archive::ArchiveLimits;
+use weir_core::archive::segments::Segment;
+use weir_core::balance::status::ManualMove;
+use weir_sim::archive::small_settings;
+
+const FOREVER_MS: u64 = 1 << 40;
+
+fn archived(seed: u64, brokers: u64) -> World {
+    World::new(seed, brokers, 3).with_archive(small_settings())
+}
+
+/// Lets records leave the disks as early as possible.
+fn tiered(world: World) -> World {
+    world.with_topics(|spec| spec.local_retention_bytes = 1).with_archive(small_settings())
+}
+
+fn leader(world: &World) -> &Replica {
+    let (_, broker) = world.claims().into_iter().max().unwrap();
+    world.core(broker, world.group()).unwrap().group(world.group()).unwrap()
+}
+
+fn listed(world: &World) -> Vec<Segment> {
+    leader(world).machine().partition().unwrap().segments.segments().to_vec()
+}
+
+fn finish(world: &mut World) {
+    world.finish();
+    world.check_archive();
+}
+
+#[test]
+fn a_calm_cluster_is_current_and_nothing_fails() {
+    let mut world = tiered(World::new(1, 3, 3));
+    world.run(20_000, Faults::None);
+
+    assert_eq!(world.archive_failures(), []);
+    assert!(world.local_starts().iter().all(|start| *start > 0));
+    assert!(world.archived_points().last().unwrap().horizon > 1);
+    finish(&mut world);
+}
+
+#[test]
+fn nothing_leaves_the_disks_while_the_bucket_is_away_and_publishing_continues() {
+    let mut world = tiered(World::new(1, 3, 3));
+    world.run(8_000, Faults::None);
+    world.cut_bucket(FOREVER_MS);
+    world.run(100, Faults::None);
+    let covered = listed(&world).last().unwrap().extent.end;
+
+    for _ in 0..15 {
+        let acknowledged = world.history.acknowledged();
+        world.run(1_000, Faults::None);
+        assert!(world.history.acknowledged() > acknowledged);
+    }
+    assert!(world.local_starts().iter().all(|start| *start <= covered));
+    assert_eq!(world.archive_state(), Some(State::BucketUnreachable));
+
+    world.heal_bucket();
+    world.run(12_000, Faults::None);
+    assert!(world.local_starts().iter().all(|start| *start > covered));
+    finish(&mut world);
+}
+
+#[test]
+fn records_leave_the_disks_while_no_point_is_exact() {
+    let lone = weir_sim::queues::declaration("default/lone", &[BrokerId(5)]);
+    let declare = Command::from(CommandKind::DeclareQueue(Box::new(lone)));
+    let world = World::new(1, 5, 3).with_metadata(|meta| drop(meta.apply(&declare).unwrap()));
+    let mut world = tiered(world);
+    world.stop(BrokerId(5), FOREVER_MS);
+    world.run(15_000, Faults::None);
+
+    assert!(!world.archived_points().iter().any(Point::is_exact));
+    assert_eq!(world.archive_state(), Some(State::Inexact));
+    assert!(world.local_starts().iter().all(|start| *start > 0));
+    finish(&mut world);
+}
+
+/// Returns the bytes that a move copies after `ms` of history, and 100 batches that no segment has.
+fn copied_bytes(ms: u64) -> u64 {
+    let mut world = archived(1, 4);
+    let group = world.group();
+    world.run(ms, Faults::None);
+    world.lull(FOREVER_MS);
+    world.run(4_000, Faults::None);
+
+    world.cut_bucket(FOREVER_MS);
+    (0..100).for_each(|_| world.publish_to(group));
+    world.run(1_000, Faults::None);
+
+    let (holders, others): (Vec<_>, Vec<_>) =
+        world.brokers().into_iter().partition(|at| world.replica(*at).is_some());
+    let before = world.work.partition_bytes;
+    world.request_move(group, ManualMove::Replica { from: holders[2], to: others[0] }).unwrap();
+    world.run(5_000, Faults::None);
+    assert_eq!(world.replica(holders[2]), None, "the move has not ended");
+
+    let copied = world.work.partition_bytes - before;
+    finish(&mut world);
+    copied
+}
+
+#[test]
+fn ten_times_the_history_copies_about_as_much_to_a_new_replica() {
+    let (short, long) = (copied_bytes(4_000), copied_bytes(40_000));
+    println!("{short} and {long} bytes");
+    assert!(long * 10 <= short * 12);
+}
+
+#[test]
+fn the_bucket_of_a_compacted_topic_settles_below_twice_the_live_bytes() {
+    let mut world = World::compacted(1, 3, false).with_archive(small_settings());
+    world.run(20_000, Faults::None);
+    world.lull(FOREVER_MS);
+    world.run(20_000, Faults::None);
+
+    let meta = world.metadata().unwrap();
+    let node = world.core(BrokerId(1), METADATA_GROUP).unwrap();
+    let kept_bytes = |id: &u64| {
+        let group = RaftGroupId(*id);
+        world.core(node.broker(), group).unwrap().group(group).unwrap().kept_bytes()
+    };
+    let live: u64 = meta.topics["default/t"].groups.iter().map(kept_bytes).sum();
+    let stored: u64 = world.bucket().list(SEGMENTS).iter().map(|(_, bytes)| bytes).sum();
+
+    println!("{stored} bytes of segments for {live} bytes of log");
+    assert!(stored < 2 * live);
+    finish(&mut world);
+}
+
+#[test]
+fn tombstones_wait_for_a_bucket_that_is_away() {
+    let mut world = World::compacted(1, 3, false).with_archive(small_settings());
+    world.run(4_000, Faults::None);
+    world.cut_bucket(FOREVER_MS);
+    world.run(6_000, Faults::None);
+
+    let covered = listed(&world).last().expect("the segments are still listed").extent.end;
+    assert!((1..=covered).contains(&leader(&world).compaction_limits().tombstones.offset));
+    finish(&mut world);
+}
+
+#[test]
+fn no_deleted_key_returns_after_a_time_without_the_archive() {
+    let mut world = World::compacted(1, 3, false).with_archive(small_settings());
+    for _ in 0..3 {
+        world.run(4_000, Faults::None);
+        world.brokers().into_iter().for_each(|at| world.restart_without_archive(at, 9_000));
+        world.run(9_000, Faults::None);
+    }
+    finish(&mut world);
+}
+
+#[test]
+fn every_key_has_a_value_although_journals_are_slower_than_compaction() {
+    let usual = small_settings();
+    let limits = ArchiveLimits { hold_ms: 60_000, ..usual.limits };
+    let settings = Settings { interval_ms: 3_000, limits, ..usual };
+    let mut world = World::compacted(1, 3, false).with_archive(settings);
+    world.run(3_000, Faults::None);
+
+    let usual_ms = std::mem::replace(&mut world.read_ms, 2_500);
+    world.run(25_000, Faults::None);
+    world.read_ms = usual_ms;
+    finish(&mut world);
+}
+
+/// Loses a listed segment of the first partition, and waits until no new point needs it.
+fn replaces(choose: impl Fn(&Segment) -> bool) {
+    let mut world = archived(1, 3);
+    world.run(8_000, Faults::None);
+    world.lull(FOREVER_MS);
+    world.run(2_000, Faults::None);
+
+    let lost = listed(&world).into_iter().find(choose).unwrap();
+    world.bucket().lose(&segment_key(world.group(), lost.name));
+    world.run(15_000, Faults::None);
+
+    assert!(listed(&world).iter().all(|segment| segment.name > lost.name));
+    assert!(world.archive_failures().iter().any(|(_, error)| error.is_damage()));
+    finish(&mut world);
+}
+
+#[test]
+fn a_missing_segment_is_uploaded_again() {
+    replaces(|segment| segment.level == 0);
+}
+
+#[test]
+fn a_missing_index_is_uploaded_again() {
+    replaces(|segment| segment.level > 0);
+}
+
+#[test]
+fn a_second_cluster_writes_nothing_to_the_archive_of_the_first() {
+    let mut first = archived(1, 3);
+    first.run(3_000, Faults::None);
+    let before = first.bucket().list("");
+
+    let second = World::new(2, 3, 3).with_metadata(|meta| meta.cluster_id = "second".to_owned());
+    let mut second = tiered(second);
+    second.use_bucket(first.bucket());
+    second.run(8_000, Faults::None);
+
+    assert_eq!(second.archive_state(), Some(State::ArchiveInUse));
+    assert_eq!(first.bucket().list(""), before);
+    assert_eq!(second.local_starts(), [0; 3]);
+    second.finish();
+    finish(&mut first);
+}
+
+/// A cluster that has just created its fifth point.
+fn after_five_points(seed: u64) -> World {
+    let mut world = tiered(World::new(seed, 3, 3));
+    for _ in 0..1_000 {
+        if world.archived_points().len() == 5 {
+            return world;
+        }
+        world.run(10, Faults::None);
+    }
+    panic!("the cluster creates no points");
+}
+
+/// A cluster, and one that has started on clones of all its volumes.
+fn original_and_clone(seed: u64) -> (World, World) {
+    let original = after_five_points(seed);
+    let mut clone = after_five_points(seed);
+
+    // Requests that are under way end in the clone's own bucket.
+    clone.brokers().into_iter().for_each(|broker| clone.stop(broker, FOREVER_MS));
+    clone.run(2_000, Faults::None);
+    clone.use_bucket(original.bucket());
+    clone.heal();
+    (original, clone)
+}
+
+fn fences(mut faster: World, mut slower: World) {
+    faster.run(4_000, Faults::None);
+    for _ in 0..120 {
+        slower.run(100, Faults::None);
+        faster.run(100, Faults::None);
+    }
+
+    assert_eq!(slower.archive_state(), Some(State::Fenced));
+    assert_eq!(slower.archived_points().len(), 5);
+    assert_eq!(slower.local_starts(), [0; 3]);
+    slower.finish();
+    finish(&mut faster);
+}
+
+#[test]
+fn a_clone_is_fenced_and_keeps_its_records_on_disk() {
+    let (original, clone) = original_and_clone(1);
+    fences(original, clone);
+}
+
+#[test]
+fn a_running_cluster_is_fenced_by_a_clone_that_is_faster() {
+    let (original, clone) = original_and_clone(1);
+    fences(clone, original);
+}
+
+/// A tenth of 1,000 queues have a tenth of the usual time for a segment, so they upload as often.
+#[test]
+fn slow_queues_cause_under_two_creations_a_second() {
+    let usual = ArchiveLimits::default();
+    let limits = ArchiveLimits { segment_ms: usual.segment_ms / 10, ..usual };
+    let settings =
+        Settings { interval_ms: 10_000, history_ms: FOREVER_MS, limits, ..small_settings() };
+    let mut world = World::large(1, 3, 100).with_archive(settings);
+    world.lull(FOREVER_MS);
+    world.run(2_000, Faults::None);
+
+    let seconds = 2 * limits.segment_ms / 1_000 + 20;
+    let groups = world.metadata().unwrap().topics["default/idle"].groups.clone();
+    for group in groups.iter().cycle().take(10 * seconds as usize) {
+        world.publish_to(RaftGroupId(*group));
+        world.run(100, Faults::None);
+    }
+
+    let creations = world.faults["request to create an object"];
+    println!("{creations} creations in {seconds} s");
+    assert!(world.bucket().list(SEGMENTS).len() >= groups.len());
+    assert!(creations < 2 * seconds);
+}

@@ -26,6 +26,8 @@ pub(crate) struct History {
     pub redrives: Vec<Redrive>,
     pub redriven_to_queues: u64,
     pub surveys: Vec<Survey>,
+    /// The subscriptions that a survey has found waiting for records that had left the disks.
+    pub cold_backlogs: BTreeSet<SubscriptionId>,
     /// The final content of the topics.
     pub logs: BTreeMap<NodeId, Vec<Log<MessageId>>>,
     pub end: Time,

@@ -35,6 +35,7 @@ fn one_broker_accounts_for_every_message() {
 
 #[test]
 fn three_brokers_account_for_every_message() {
+    assert!(scenario::generate::scenario(6).0.has_archive);
     assert!(passes(6));
 }
 

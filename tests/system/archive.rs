@@ -1,60 +1,18 @@
 //! Brokers that upload their cluster to an archive.
 
+use crate::cluster::archives::{
+    Bucket, archiving, has_state, points_continue, small, status_shows, sum,
+};
 use crate::cluster::writer::{Writer, check};
 use crate::cluster::{launch, make_topic, metadata_shows, refreshed};
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 use weir_client::Client;
 use weir_harness::s3::S3;
-use weir_harness::{Builder, Cluster, eventually, metric};
+use weir_harness::{Builder, Cluster, eventually};
 use weir_proto::v1::{ArchiveState, ArchiveStatus};
 
 const SEGMENT_BYTES: &str = r#"weir_archive_uploaded_bytes_total{kind="segment"}"#;
-
-/// Describes brokers with small objects. A block of ports would not suffice for five.
-fn small(brokers: u32) -> Builder {
-    let builder = Cluster::builder().brokers(brokers).env("WEIR_TEST_SMALL_ARCHIVE", "1");
-    if brokers > 4 { builder.args(["--listen", "127.0.0.1:0"]) } else { builder }
-}
-
-fn archiving(brokers: u32, url: impl AsRef<Path>) -> Builder {
-    small(brokers).arg("--archive").arg(url.as_ref()).arg("--archive-interval=1s")
-}
-
-async fn status_shows(
-    client: &Client,
-    what: &str,
-    holds: impl Fn(&ArchiveStatus) -> bool,
-) -> ArchiveStatus {
-    eventually(what, async || match refreshed(client).await.metadata.archive.clone() {
-        Some(status) if holds(&status) => Ok(status),
-        other => Err(other),
-    })
-    .await
-}
-
-async fn has_state(client: &Client, state: ArchiveState) -> ArchiveStatus {
-    status_shows(client, state.as_str_name(), |status| status.state() == state).await
-}
-
-/// Waits for an exact point that is at least `more` points after the newest known one.
-async fn points_continue(client: &Client, more: u64) {
-    let known = status_shows(client, "there is a point", |status| status.newest.is_some()).await;
-    let wanted = known.newest.unwrap().number + more;
-    status_shows(client, "a later point is exact", |status| {
-        status.state() == ArchiveState::Current && status.newest_exact.unwrap().number >= wanted
-    })
-    .await;
-}
-
-async fn sum(cluster: &Cluster, series: &str) -> f64 {
-    let mut sum = 0.0;
-    for at in 0..cluster.addresses("metrics").len() {
-        sum += metric(&cluster.get(at, "/metrics").await.unwrap_or_default(), series);
-    }
-    sum
-}
 
 async fn all_is_in_segments(cluster: &Cluster) {
     eventually("all records are in segments", async || {
@@ -156,27 +114,19 @@ async fn the_archive_of_another_cluster_is_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn publishing_continues_while_the_bucket_is_away_and_the_archive_catches_up() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name);
-    let link_to = |target: &str| {
-        std::os::unix::fs::symlink(path(target), path("next")).unwrap();
-        fs::rename(path("next"), path("link")).unwrap();
-    };
-    fs::create_dir(path("bucket")).unwrap();
-    fs::write(path("file"), "").unwrap();
-    link_to("bucket");
-    let (cluster, client) = launch(archiving(3, path("link")));
+    let bucket = Bucket::create();
+    let (cluster, client) = launch(archiving(3, bucket.path()));
     let writer = Writer::start(&client, "t", 2).await;
     points_continue(&client, 1).await;
 
-    link_to("file");
+    bucket.disconnect();
     has_state(&client, ArchiveState::BucketUnreachable).await;
     writer.wait_for_acks(3_000).await;
     let (seen, _) = writer.finish().await;
     eventually("records wait", async || sum(&cluster, "weir_archive_pending_bytes").await > 0.0)
         .await;
 
-    link_to("bucket");
+    bucket.connect();
     points_continue(&client, 1).await;
     all_is_in_segments(&cluster).await;
     check(&client, "t", 2, &seen).await;

@@ -1,15 +1,14 @@
 //! `weir archive` and `weir restore --archive`.
 
+use crate::cluster::archives::{Transfers, abort_kafka_transaction, files, records};
 use crate::cluster::*;
 use serde_json::{Value, json};
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use tempfile::TempDir;
 use weir_client::Client;
-use weir_harness::{Cluster, Spawned, eventually};
+use weir_harness::{Cluster, eventually};
 use weir_proto::v1;
-use weir_proto::v1::transactions_client::TransactionsClient;
 
 /// A cluster with the topic `t`, and its archive.
 struct Archived {
@@ -69,17 +68,7 @@ impl Archived {
 
     /// Aborts a Kafka transaction in partition 0, and publishes a record after it.
     async fn abort_transaction(&self) {
-        // kcat holds back the end of its input, and commits only when that is closed.
-        let mut kcat = Command::new("kcat");
-        kcat.args(["-P", "-b", &self.cluster.addresses("kafka")[0], "-t", "t", "-p", "0"]);
-        let (input, mut lines) = std::io::pipe().unwrap();
-        let _producer = Spawned::new(kcat.args(["-X", "transactional.id=p"]).stdin(input));
-        lines.write_all("aborted\n".repeat(2_000).as_bytes()).unwrap();
-
-        let log = async || weir_client::consumer::offsets(&self.client, "t", 0, None).await;
-        eventually("records are held back", async || log().await.unwrap().held_back > 100).await;
-        self.client.abort_transaction("p").await.unwrap();
-        eventually("nothing is held back", async || log().await.unwrap().held_back == 0).await;
+        abort_kafka_transaction(&self.cluster, &self.client).await;
         good(&self.cluster, &["publish", "t", "--partition", "0", "after"], "");
     }
 }
@@ -110,23 +99,6 @@ fn parsed(text: &str) -> Value {
 
 fn json_of(cluster: &Cluster, line: &str) -> Value {
     parsed(&weir(cluster, &Vec::from_iter(line.split(' ').chain(["-o", "json"]))))
-}
-
-/// Partition, offset and checksum of each record that readers see.
-async fn records(client: &Client, topic: &str, partitions: u32) -> Vec<(u32, u64, u32)> {
-    refreshed(client).await;
-    let messages = read_all(client, topic, partitions).await.into_iter();
-    let checksum = |value: Option<bytes::Bytes>| crc32c::crc32c(&value.unwrap());
-    messages.map(|found| (found.partition, found.offset, checksum(found.record.value))).collect()
-}
-
-/// The files below a folder, sorted.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path());
-    let mut all =
-        Vec::from_iter(paths.flat_map(|at| if at.is_dir() { files(&at) } else { vec![at] }));
-    all.sort();
-    all
 }
 
 fn flip_byte(file: &Path) {
@@ -209,32 +181,7 @@ async fn records_that_are_only_in_journals_are_restored_unless_they_are_aborted(
 async fn an_exact_point_has_whole_transactions_also_while_they_are_under_way() {
     let archived = Archived::start(3, 3, Segments::Usual).await;
     let Archived { cluster, client, folder } = &archived;
-    let mut service = TransactionsClient::new(client.any_broker().await.unwrap());
-    let init = v1::InitTransactionsRequest { transactional_id: "p".into() };
-    let begun =
-        eventually("a producer starts", async || service.init_transactions(init.clone()).await);
-    let epoch = begun.await.into_inner().epoch;
-
-    let publish = |partition| v1::TransactionPublish {
-        topic: "t".into(),
-        partition: Some(partition),
-        messages: vec![v1::Message { value: Some("x".into()), ..Default::default() }],
-        ..Default::default()
-    };
-    let mut commit = v1::CommitRequest {
-        transactional_id: "p".into(),
-        epoch,
-        publishes: [0, 1, 2].map(publish).into(),
-        ..Default::default()
-    };
-    let producer = tokio::spawn(async move {
-        loop {
-            commit.sequence += 1;
-            while service.commit(commit.clone()).await.is_err() {
-                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-            }
-        }
-    });
+    let _transfers = Transfers::start(client, "t").await;
 
     for _ in 0..3 {
         let point = archived.next_point().await;
@@ -247,7 +194,6 @@ async fn an_exact_point_has_whole_transactions_also_while_they_are_under_way() {
         let counts = [0, 1, 2].map(|at| restored.iter().filter(|record| record.0 == at).count());
         assert!(counts[0] > 0 && counts == [counts[0]; 3], "{counts:?}");
     }
-    producer.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]

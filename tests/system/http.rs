@@ -38,7 +38,7 @@ fn number(message: &Value) -> u32 {
 }
 
 /// Reads events after `id`, and advances it.
-fn read_events(broker: &str, id: &mut String, count: usize) -> Vec<u32> {
+pub(crate) fn read_events(broker: &str, id: &mut String, count: usize) -> Vec<u32> {
     let mut curl = curl(broker, "topics/t/stream?from=earliest");
     curl.args(["-H", &format!("Last-Event-ID:{id}")]).stdout(Stdio::piped());
     let mut curl = curl.spawn().unwrap();

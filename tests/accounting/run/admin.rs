@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use weir_admin::dead_letters::{self, Selection};
 use weir_checker::Log;
 use weir_client::consumer;
+use weir_client::proto::PartitionStatus;
 use weir_harness::eventually;
 
 /// It ends a redrive whose messages keep becoming dead letters again.
@@ -45,6 +46,17 @@ pub(super) async fn survey(scene: &Scene) {
             continue;
         };
 
+        let has_cold_backlog = |partition: &PartitionStatus| {
+            partition.subscriptions.iter().any(|status| {
+                status.subscription == found.name
+                    && status.backlog > 0
+                    && status.position < partition.local_start_offset
+            })
+        };
+        if scene.arrangement.has_archive && partitions.iter().any(has_cold_backlog) {
+            scene.record(|history, _| history.cold_backlogs.insert(id));
+        }
+
         let statuses = partitions.iter().flat_map(|partition| &partition.subscriptions);
         let statuses = statuses.filter(|status| status.subscription == found.name);
         let backlogs = Vec::from_iter(statuses.map(|status| status.backlog as usize));
@@ -54,6 +66,17 @@ pub(super) async fn survey(scene: &Scene) {
         }
     }
     scene.record(|history, _| history.surveys.push(survey));
+}
+
+/// Waits until some retained records are only in the archive, and returns their number.
+pub(super) async fn cold_records(scene: &Scene) -> u64 {
+    let cold = |log: &PartitionStatus| log.local_start_offset.saturating_sub(log.start_offset);
+    eventually("records have left the disks", async || {
+        let partitions = scene.client.describe(&[]).await.ok()?;
+        let count: u64 = partitions.iter().map(cold).sum();
+        (count > 0).then_some(count)
+    })
+    .await
 }
 
 pub(super) async fn logs(scene: &Scene) -> BTreeMap<NodeId, Vec<Log<MessageId>>> {

@@ -1,5 +1,6 @@
 //! The broker processes of a run. Unlike those of `weir serve`, they stay down until told to start.
 
+use crate::scenario::arrangement::Arrangement;
 use crate::scenario::steps::Fault;
 use serde_json::json;
 use std::io::{BufRead as _, BufReader};
@@ -27,11 +28,13 @@ pub(super) struct Brokers {
     processes: Vec<Option<Broker>>,
     /// Empty unless the run fills disks.
     disks: Vec<SmallDisk>,
+    has_archive: bool,
     folder: TempDir,
 }
 
 impl Brokers {
-    pub(super) async fn start(count: usize, has_small_disks: bool) -> Self {
+    pub(super) async fn start(arrangement: &Arrangement, has_small_disks: bool) -> Self {
+        let count = arrangement.brokers;
         let folder = tempfile::tempdir().unwrap();
         let mount = |index| SmallDisk::mount(folder.path().join(format!("weir-{index}")), DISK_MIB);
         let disks = if has_small_disks { (0..count).map(mount).collect() } else { Vec::new() };
@@ -41,6 +44,7 @@ impl Brokers {
             ports: ports.collect(),
             processes: (0..count).map(|_| None).collect(),
             disks,
+            has_archive: arrangement.has_archive,
             folder,
         };
         brokers.recover().await;
@@ -56,11 +60,15 @@ impl Brokers {
                 "tls": "Off", "authentication": ["anonymous"],
             })
         };
-        let settings = json!({
+        let mut settings = json!({
             "listeners": [listener("grpc", ports.native.client), listener("amqp", ports.amqp)],
             "authorization": {"mode": "Off"},
             "declare": "all",
         });
+        if self.has_archive {
+            let url = format!("file://{}/archive", self.folder.path().display());
+            settings["archive"] = json!({"url": url, "interval": "1s"});
+        }
         let file = self.folder.path().join(format!("{name}.yaml"));
         std::fs::write(&file, settings.to_string()).unwrap();
 
@@ -69,6 +77,7 @@ impl Brokers {
         let mut command = Command::new(programs().join("weir-broker"));
         command.args(["--name", &name, "--peers", &Vec::from_iter(peers).join(",")]);
         command.args(["--rack", &format!("zone-{}", index % ZONES)]);
+        command.env("WEIR_TEST_SMALL_ARCHIVE", "1");
         command.arg("--settings").arg(file).stderr(Stdio::piped());
         let mut broker = Broker::spawn(&mut command, &self.folder.path().join(&name), ports.native);
 

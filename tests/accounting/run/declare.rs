@@ -10,6 +10,8 @@ use weir_harness::{eventually, requests};
 
 /// The arguments of a queue that no policy can set.
 const ONLY_ARGUMENTS: [&str; 3] = ["x-queue-type", "x-max-priority", "x-single-active-consumer"];
+/// The shortest that a topic may have.
+const LOCAL_RETENTION_MS: u64 = 1_000;
 
 /// Declares each node after those to which it leads.
 pub(super) async fn all(scene: &Scene) {
@@ -43,7 +45,8 @@ fn ms(duration: Duration) -> u64 {
 
 async fn topic(scene: &Scene, node: NodeId, partitions: u32) -> anyhow::Result<()> {
     let replicas = scene.arrangement.brokers as u32;
-    let spec = proto::TopicSpec { partitions, replicas, ..Default::default() };
+    let local_retention_ms = scene.arrangement.has_archive.then_some(LOCAL_RETENTION_MS);
+    let spec = proto::TopicSpec { partitions, replicas, local_retention_ms, ..Default::default() };
     let request = requests::topic(scene.arrangement.node_name(node), spec);
     scene.client.admin().await?.apply_topic(request).await?;
     Ok(())
@@ -144,6 +147,22 @@ async fn queue(scene: &Scene, node: NodeId) {
     if policy_time == Some(PolicyTime::AfterQueue) {
         policy(scene, &name, &definition).await;
     }
+
+    // Applying the topic of an expired queue would create that topic again.
+    if arrangement.has_archive && settings.expire_after.is_none() {
+        let limit = async || bounded(limit_local_time(scene, &name)).await;
+        eventually("a queue gets a local limit", limit).await;
+    }
+}
+
+async fn limit_local_time(scene: &Scene, queue: &str) -> anyhow::Result<()> {
+    let cluster = scene.client.refresh().await?;
+    let spec = cluster.topic(queue).and_then(|topic| topic.spec);
+    let mut spec = spec.ok_or_else(|| anyhow::anyhow!("the broker does not know {queue} yet"))?;
+
+    spec.local_retention_ms = Some(LOCAL_RETENTION_MS);
+    scene.client.admin().await?.apply_topic(requests::topic(queue, spec)).await?;
+    Ok(())
 }
 
 /// Applies a policy that stands for arguments of one queue.

@@ -36,7 +36,7 @@ pub(crate) fn perform(arrangement: &Arrangement, steps: &[Step]) -> History {
     LocalSet::new().block_on(&runtime, async {
         let fills_disks =
             steps.iter().any(|step| matches!(step, Step::Fail { fault: Fault::FullDisk, .. }));
-        let brokers = Brokers::start(arrangement.brokers, fills_disks).await;
+        let brokers = Brokers::start(arrangement, fills_disks).await;
         let scene = Rc::new(Scene::new(arrangement.clone(), brokers.ports.clone()));
         declare::all(&scene).await;
 
@@ -88,6 +88,11 @@ impl Run {
         earlier_tasks.join_all().await;
 
         let mut history = self.drained().await;
+        if self.scene.arrangement.has_archive {
+            let cold_records = admin::cold_records(&self.scene).await;
+            let backlogs = history.cold_backlogs.len();
+            println!("cold: {cold_records} records, and the backlogs of {backlogs} subscriptions");
+        }
         history.logs = admin::logs(&self.scene).await;
 
         self.brokers.assert_running();

@@ -17,6 +17,8 @@ pub(crate) const NEVER: Duration = Duration::from_secs(3_600);
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Arrangement {
     pub brokers: usize,
+    /// Records then leave the disks after a second, except those of queues that expire.
+    pub has_archive: bool,
     /// Bindings, dead letters and forwarding lead only to later nodes.
     pub nodes: Vec<Node>,
     /// In the order of their nodes. A queue has one, and a topic at least one.
@@ -124,6 +126,9 @@ pub(crate) fn brief(value: &impl fmt::Debug) -> String {
 
 impl fmt::Display for Arrangement {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.has_archive {
+            writeln!(out, "  records leave the disks for an archive")?;
+        }
         for (id, node) in self.nodes.iter().enumerate() {
             if *node != Node::Queue {
                 writeln!(out, "  {}: {}", self.node_name(id), brief(node))?;

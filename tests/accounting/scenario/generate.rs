@@ -19,7 +19,9 @@ const ROUNDS: usize = 3;
 
 pub(crate) fn scenario(seed: u64) -> (Arrangement, Vec<Step>) {
     let brokers = BROKERS[(seed % 10) as usize];
-    let arrangement = Arrangement { brokers, nodes: Vec::new(), subscriptions: Vec::new() };
+    let has_archive = seed.is_multiple_of(3);
+    let arrangement =
+        Arrangement { brokers, has_archive, nodes: Vec::new(), subscriptions: Vec::new() };
     let mut generator = Generator {
         random: Rng::with_seed(seed),
         arrangement,

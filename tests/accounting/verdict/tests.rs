@@ -36,7 +36,7 @@ impl Case {
 
         let nodes = vec![Node::Queue, Node::Exchange(exchange), Node::Queue];
         Self {
-            arrangement: Arrangement { brokers: 1, nodes, subscriptions },
+            arrangement: Arrangement { brokers: 1, has_archive: false, nodes, subscriptions },
             message: Message::default(),
             worker: Worker { prefetch: 9, ..Default::default() },
         }

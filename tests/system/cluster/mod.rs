@@ -1,5 +1,6 @@
 //! What the tests do with a cluster through the client: declare, read, and wait.
 
+pub(crate) mod archives;
 pub(crate) mod endpoint;
 pub(crate) mod net;
 pub(crate) mod power;

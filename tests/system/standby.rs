@@ -1,0 +1,470 @@
+//! Clusters that continue another one from its archive: recoveries, switches and rehearsals.
+
+use crate::cluster::archives::*;
+use crate::cluster::*;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::path::Path;
+use tempfile::TempDir;
+use weir_amqp_client::Client as AmqpClient;
+use weir_client::subscriber::Subscriber;
+use weir_client::{Client, Error};
+use weir_harness::{Cluster, eventually, eventually_is, requests};
+use weir_proto::v1::publisher_client::PublisherClient;
+use weir_proto::v1::{self, ArchiveRole, ArchiveState, ArchiveStatus};
+
+/// Points after which one has all earlier changes: the status may lag, and a point may be under way.
+const LATER_POINTS: u64 = 3;
+
+/// A cluster whose settings a test changes.
+struct Site {
+    cluster: Cluster,
+    client: Client,
+    id: String,
+    /// URL of its own bucket.
+    url: String,
+    folder: TempDir,
+}
+
+/// Adds the bucket to `sections`, and replaces the settings in one step.
+fn write_settings(folder: &Path, url: &str, mut sections: Value) {
+    sections["archive"]["url"] = json!(url);
+    sections["archive"]["interval"] = json!("1s");
+    std::fs::write(folder.join("next.yaml"), sections.to_string()).unwrap();
+    std::fs::rename(folder.join("next.yaml"), folder.join("settings.yaml")).unwrap();
+}
+
+impl Site {
+    async fn start(brokers: u32, bucket: &Bucket, sections: Value) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let url = bucket.url();
+        write_settings(folder.path(), &url, sections);
+
+        let builder = small(brokers).args(["--kafka=0", "--amqp=0", "--settings"]);
+        let (cluster, client) = launch(builder.arg(folder.path().join("settings.yaml")));
+        let id = refreshed(&client).await.metadata.cluster_id.clone();
+        Self { cluster, client, id, url, folder }
+    }
+
+    /// Starts a cluster whose topic `t` has one partition, with a replica on up to three brokers.
+    async fn primary(brokers: u32, bucket: &Bucket) -> Self {
+        let site = Self::start(brokers, bucket, json!({})).await;
+        make_topic(&site.client, "t", 1, brokers.min(3)).await;
+        site
+    }
+
+    async fn standby(brokers: u32, bucket: &Bucket, source: &Self) -> Self {
+        Self::start(brokers, bucket, json!({"standby": {"source": {"url": source.url}}})).await
+    }
+
+    fn restart(self) -> Self {
+        let (cluster, client) = launch(self.cluster.kill_all());
+        Self { cluster, client, id: self.id, url: self.url, folder: self.folder }
+    }
+
+    fn configure(&self, sections: Value) {
+        write_settings(self.folder.path(), &self.url, sections);
+    }
+
+    fn promote(&self, source: &Self, point: &str, replaces: Option<&str>) {
+        let mut standby = json!({"source": {"url": source.url}, "promote": point});
+        if let Some(id) = replaces {
+            standby["replaces"] = json!(id);
+        }
+        self.configure(json!({"standby": standby}));
+    }
+
+    async fn demote(&self) {
+        self.configure(json!({"archive": {"demoted": true}}));
+        status_shows(&self.client, "the final point exists", |status| {
+            status.role() == ArchiveRole::Demoted && status.is_final
+        })
+        .await;
+    }
+
+    async fn has_role(&self, role: ArchiveRole) -> ArchiveStatus {
+        status_shows(&self.client, role.as_str_name(), |status| status.role() == role).await
+    }
+
+    /// Waits until this standby has an exact point with all earlier changes of its source.
+    async fn catches_up_with(&self, source: &Self) {
+        points_continue(&source.client, LATER_POINTS).await;
+        let known = status_shows(&source.client, "a point", |status| status.newest_exact.is_some());
+        let wanted = known.await.newest_exact.unwrap().number;
+
+        let status = status_shows(&self.client, "the standby has the point", |status| {
+            status.source_cluster_id == source.id
+                && status.newest_exact.is_some_and(|point| point.number >= wanted)
+        });
+        assert_eq!(status.await.role(), ArchiveRole::Standby);
+        assert!(refreshed(&self.client).await.metadata.topics.is_empty());
+    }
+
+    /// Waits until every broker knows the leaders of all recovered partitions.
+    async fn serves(&self) {
+        for server in self.cluster.addresses("client") {
+            metadata_shows(&Client::new(&server).unwrap(), "the cluster serves", |known| {
+                let role = known.metadata.archive.as_ref().map(ArchiveStatus::role);
+                let mut partitions = known.metadata.topics.iter().flat_map(|t| &t.partitions);
+                role == Some(ArchiveRole::Primary)
+                    && known.topic("t").is_some()
+                    && partitions.all(|partition| partition.leader != 0)
+            })
+            .await;
+        }
+        refreshed(&self.client).await;
+    }
+
+    async fn refuses_promotion(&self, cause: &str) -> ArchiveStatus {
+        status_shows(&self.client, cause, |status| {
+            status.state() == ArchiveState::PromotionRefused && status.message.contains(cause)
+        })
+        .await
+    }
+
+    /// Publishes to `t` in one request. The number is also the id, so a repetition is stored once.
+    async fn try_publish(&self, number: u64) -> Result<(), Error> {
+        let message = v1::Message { value: Some(number.to_string().into()), ..Default::default() };
+        let request = v1::PublishRequest {
+            message_id: number.to_string(),
+            ..requests::publish("t", vec![message])
+        };
+        PublisherClient::new(self.client.any_broker().await?).publish(request).await?;
+        Ok(())
+    }
+
+    async fn publish(&self, number: u64) {
+        eventually("a publish succeeds", async || self.try_publish(number).await).await;
+    }
+
+    /// Returns false if the cluster refuses the number because of its role.
+    async fn accepts(&self, number: u64) -> bool {
+        eventually("a publish is decided", async || match self.try_publish(number).await {
+            Ok(()) => Ok(true),
+            Err(error) if error.reason() == "STANDBY" => Ok(false),
+            Err(error) => Err(error),
+        })
+        .await
+    }
+
+    async fn numbers(&self) -> Vec<u64> {
+        read_numbers(&self.client, "t", 1).await.iter().map(|record| record.number).collect()
+    }
+
+    /// Repeats a command until it succeeds, and returns its output.
+    async fn command(&self, line: &str) -> String {
+        let arguments = Vec::from_iter(line.split(' '));
+        eventually(line, async || match run(&self.cluster, &arguments, "") {
+            (0, out, _) => Ok(out),
+            (_, _, said) => Err(said),
+        })
+        .await
+    }
+
+    async fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.command(&format!("{line} -o json")).await).unwrap()
+    }
+
+    async fn amqp(&self) -> AmqpClient {
+        AmqpClient::connect(&self.cluster.addresses("amqp")[0]).await.unwrap()
+    }
+}
+
+/// Acknowledges the even offsets of `t` in a new subscription `s`.
+async fn acknowledge_even_offsets(client: &Client, count: u64) {
+    make_subscription(client, "s", "t", v1::SubscriptionMode::Shared).await;
+    let mut subscriber = Subscriber::open(client, "s", Default::default()).await.unwrap();
+    let mut held = Vec::new();
+    let acknowledge = async {
+        loop {
+            let delivered = next(&mut subscriber).await;
+            if delivered.message.offset.is_multiple_of(2) {
+                delivered.ack();
+            } else {
+                held.push(delivered);
+            }
+        }
+    };
+
+    let remaining = async || backlog(client, "s", &["t"]).await;
+    tokio::select! {
+        () = eventually_is("the odd offsets remain", count / 2, remaining) => {}
+        () = acknowledge => {}
+    }
+}
+
+/// Creates the compacted topic `table`, in which one key is changed and one is deleted.
+async fn fill_table(site: &Site) {
+    let cleanup = v1::Cleanup {
+        policy: v1::CleanupPolicy::Compact.into(),
+        max_lag_ms: Some(1_000),
+        delete_retention_ms: Some(1_000),
+        ..Default::default()
+    };
+    let compacted =
+        v1::TopicSpec { partitions: 1, replicas: 3, cleanup: Some(cleanup), ..Default::default() };
+    make_topic_of(&site.client, "table", compacted).await;
+
+    let lines = "kept:1\nchanged:1\ndeleted:1\nchanged:2\n";
+    good(&site.cluster, &["publish", "table", "--key-separator", ":"], lines);
+    good(&site.cluster, &["publish", "table", "--key", "deleted", "--tombstone"], "");
+}
+
+async fn check_table(client: &Client) {
+    let mut latest = BTreeMap::new();
+    for message in read_all(client, "table", 1).await {
+        let key = String::from_utf8(message.record.key.as_ref().unwrap().to_vec()).unwrap();
+        latest.insert(key, message.record.value.is_some().then(|| number(&message)));
+    }
+    latest.retain(|_, value| value.is_some());
+    assert_eq!(json!(latest), json!({"changed": 2, "kept": 1}));
+
+    let is_local = |log: &v1::PartitionStatus| log.local_start_offset == log.start_offset;
+    logs_show(client, "table", "the compacted topic is on the disks", is_local).await;
+}
+
+/// Returns the offset of the group `billing`, and the scheduled messages.
+async fn group_and_schedule(site: &Site) -> Value {
+    let group = site.json("group describe billing").await;
+    let scheduled = site.json("scheduled list t").await;
+    json!({
+        "group": group["partitions"][0]["offset"],
+        "scheduled": [scheduled[0]["value"], scheduled[0]["deliverAtMs"], scheduled[1]],
+    })
+}
+
+/// Waits until `ledger` has the transfers from 1 to at least `count_min`, each whole and once.
+/// Transactions that were decided at the point are still being applied at first.
+async fn check_ledger(client: &Client, count_min: u64) {
+    eventually("the ledger has whole transfers", async || {
+        let mut amounts: [Vec<i64>; 3] = [Vec::new(), Vec::new(), Vec::new()];
+        for message in read_all(client, "ledger", 3).await {
+            let text = std::str::from_utf8(message.record.value.as_ref().unwrap()).unwrap();
+            amounts[message.partition as usize].push(text.parse::<i64>().unwrap());
+        }
+
+        let balance: i64 = amounts.iter().flatten().sum();
+        let count = amounts[0].len() as i64;
+        let is_complete = amounts[1].iter().copied().eq(1..=count) && amounts[1] == amounts[2];
+        if balance == 0 && is_complete && count as u64 >= count_min {
+            Ok(())
+        } else {
+            Err((balance, amounts.map(|list| list.len())))
+        }
+    })
+    .await;
+}
+
+async fn recover_in_place(lost_brokers: u32) {
+    let bucket = Bucket::create();
+    let lost = Site::primary(lost_brokers, &bucket).await;
+    make_topic(&lost.client, "ledger", 3, 3).await;
+    fill_table(&lost).await;
+
+    lost.amqp().await.declare("jobs", &[]).await.unwrap();
+    lost.command("exchange create events").await;
+    lost.command("exchange bind events jobs --key job").await;
+    lost.command("exchange publish events before --routing-key job --message-id 1").await;
+
+    let mut published = publish_numbers(&lost.client, "t", 0, 0..30).await;
+    make_cold(&lost.client, &["t"]).await;
+    published.extend(publish_numbers(&lost.client, "t", 0, 30..34).await);
+    acknowledge_even_offsets(&lost.client, 34).await;
+    lost.command("group reset billing --topic t --to 7").await;
+    lost.command("publish t later --delay 1h").await;
+    let positions = group_and_schedule(&lost).await;
+    assert!(positions["group"] == 7 && positions["scheduled"][0] == "later", "{positions}");
+
+    let transfers = Transfers::start(&lost.client, "ledger").await;
+    eventually("transfers are committed", async || transfers.committed() >= 20).await;
+    let committed = transfers.committed();
+    let entries = records(&lost.client, "ledger", 3).await;
+    points_continue(&lost.client, LATER_POINTS).await;
+
+    let volumes = lost.cluster.data.path().to_owned();
+    drop(lost.cluster.kill_all());
+    drop(transfers);
+    assert!(!volumes.exists());
+
+    let recovery = json!({"standby": {"promote": "exact", "replaces": lost.id}});
+    let site = Site::start(3, &bucket, recovery).await;
+    site.serves().await;
+    check_ledger(&site.client, committed).await;
+    let recovered = records(&site.client, "ledger", 3).await;
+    assert!(entries.iter().all(|entry| recovered.binary_search(entry).is_ok()), "offsets differ");
+
+    assert_eq!(read_numbers(&site.client, "t", 1).await, published);
+    logs_show(&site.client, "t", "old records stay cold", |log| log.local_start_offset >= 30).await;
+    let odd = Vec::from_iter(published.iter().copied().skip(1).step_by(2));
+    assert_eq!(consume_numbers(&site.client, "s", odd.len(), None).await, odd);
+    assert_eq!(group_and_schedule(&site).await, positions);
+    check_table(&site.client).await;
+
+    site.command("exchange publish events after --routing-key job --message-id 2").await;
+    let mut amqp = site.amqp().await;
+    amqp.consume("jobs", 10).await.unwrap();
+    for body in ["before", "after"] {
+        assert_eq!(amqp.next().await.unwrap().body, body.as_bytes());
+    }
+
+    published.extend(publish_numbers(&site.client, "t", 0, 34..36).await);
+    assert_eq!(published[35].offset, 35);
+    let site = site.restart();
+    site.serves().await;
+    published.extend(publish_numbers(&site.client, "t", 0, 36..38).await);
+    assert_eq!(read_numbers(&site.client, "t", 1).await, published);
+    check_table(&site.client).await;
+
+    points_continue(&site.client, LATER_POINTS).await;
+    let verdict = weir(&site.cluster, &["archive", "verify", &site.url]);
+    assert!(verdict.contains("is intact"), "{verdict}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_cluster_is_recovered_with_whole_transactions_and_all_positions() {
+    recover_in_place(3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts eight brokers: make archive"]
+async fn five_lost_brokers_are_recovered_into_three() {
+    recover_in_place(5).await;
+}
+
+/// Switches while the numbers from `first` on are published. Returns the number after the last one.
+async fn switch(old: &Site, new: &Site, first: u64) -> u64 {
+    new.catches_up_with(old).await;
+    assert!(!new.accepts(first).await);
+
+    let publish = async {
+        let mut number = first;
+        while old.accepts(number).await {
+            number += 1;
+        }
+        number
+    };
+    let demote = async {
+        let is_under_way = |log: &v1::PartitionStatus| log.high_watermark >= first + 20;
+        logs_show(&old.client, "t", "records are published", is_under_way).await;
+        old.demote().await;
+    };
+    let (refused, ()) = tokio::join!(publish, demote);
+
+    new.promote(old, "final", Some(&old.id));
+    new.serves().await;
+    assert_eq!(new.numbers().await, Vec::from_iter(0..refused));
+    assert_eq!(old.has_role(ArchiveRole::Fenced).await.state(), ArchiveState::Fenced);
+    assert!(!old.accepts(refused).await);
+
+    // A publisher that has missed the last acknowledgement repeats that record.
+    new.publish(refused - 1).await;
+    new.publish(refused).await;
+    assert_eq!(new.numbers().await, Vec::from_iter(0..=refused));
+    refused + 1
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_switch_to_a_standby_and_back_loses_and_duplicates_no_record() {
+    let west_bucket = Bucket::create();
+    let east_bucket = Bucket::create();
+    let west = Site::primary(3, &west_bucket).await;
+    let east = Site::standby(3, &east_bucket, &west).await;
+
+    let own = v1::TopicSpec { partitions: 1, replicas: 3, ..Default::default() };
+    let request = requests::topic("own", own);
+    eventually("the standby refuses a topic", async || {
+        match east.client.admin().await?.apply_topic(request.clone()).await.map_err(Error::from) {
+            Ok(_) => panic!("the standby has created a topic"),
+            Err(error) if error.reason() == "STANDBY" => Ok(()),
+            Err(error) => Err(error),
+        }
+    })
+    .await;
+    let count = switch(&west, &east, 0).await;
+
+    drop(west);
+    let west = Site::standby(3, &west_bucket, &east).await;
+    switch(&east, &west, count).await;
+    points_continue(&west.client, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_an_undone_demotion_nor_a_rehearsal_stops_the_source() {
+    let buckets = [Bucket::create(), Bucket::create()];
+    let source = Site::primary(1, &buckets[0]).await;
+    let rehearsal = Site::standby(1, &buckets[1], &source).await;
+    source.publish(0).await;
+
+    source.demote().await;
+    assert!(!source.accepts(99).await);
+    status_shows(&rehearsal.client, "the final point is copied", |status| status.is_final).await;
+
+    source.configure(json!({}));
+    source.publish(1).await;
+    rehearsal.catches_up_with(&source).await;
+    rehearsal.promote(&source, "final", Some(&source.id));
+    rehearsal.refuses_promotion("no final point").await;
+
+    rehearsal.promote(&source, "exact", None);
+    rehearsal.serves().await;
+    rehearsal.publish(2).await;
+    points_continue(&rehearsal.client, 1).await;
+    points_continue(&source.client, LATER_POINTS).await;
+    assert!(source.accepts(3).await);
+    assert_eq!(rehearsal.numbers().await, [0, 1, 2]);
+    assert_eq!(source.numbers().await, [0, 1, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_promotion_names_its_cause_and_does_not_fence_the_source() {
+    let buckets = [Bucket::create(), Bucket::create()];
+    let source = Site::primary(3, &buckets[0]).await;
+    let waiting = json!({"standby": {"source": {"url": source.url}, "replaces": source.id}});
+    let standby = Site::start(1, &buckets[1], waiting).await;
+    standby.catches_up_with(&source).await;
+
+    let wrong_id = format!("belongs to the cluster {}", source.id);
+    for (point, replaces, cause) in [
+        ("exact", standby.id.as_str(), wrong_id.as_str()),
+        ("final", source.id.as_str(), "no final point"),
+        ("999999", source.id.as_str(), "lacks point 999999"),
+        // Its three replicas need three brokers.
+        ("exact", source.id.as_str(), "the topic default/t"),
+    ] {
+        standby.promote(&source, point, Some(replaces));
+        assert_eq!(standby.refuses_promotion(cause).await.role(), ArchiveRole::Standby);
+    }
+    points_continue(&source.client, LATER_POINTS).await;
+    assert!(source.accepts(0).await);
+    assert!(!standby.accepts(0).await);
+
+    source.configure(json!({"standby": {"promote": "exact", "replaces": source.id}}));
+    assert_eq!(source.refuses_promotion("has had topics").await.role(), ArchiveRole::Primary);
+    assert!(source.accepts(1).await);
+    assert_eq!(source.numbers().await, [0, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_serves_its_copies_after_a_lost_region_and_fences_the_source_later() {
+    let buckets = [Bucket::create(), Bucket::create()];
+    let source = Site::primary(1, &buckets[0]).await;
+    let standby = Site::standby(1, &buckets[1], &source).await;
+    publish_numbers(&source.client, "t", 0, 0..30).await;
+    make_cold(&source.client, &["t"]).await;
+    source.publish(30).await;
+    standby.catches_up_with(&source).await;
+
+    buckets[0].disconnect();
+    has_state(&source.client, ArchiveState::BucketUnreachable).await;
+    source.publish(98).await;
+    standby.promote(&source, "exact", Some(&source.id));
+    standby.serves().await;
+    has_state(&standby.client, ArchiveState::SourceNotFenced).await;
+    standby.publish(31).await;
+    assert_eq!(standby.numbers().await, Vec::from_iter(0..32));
+
+    buckets[0].connect();
+    source.has_role(ArchiveRole::Fenced).await;
+    assert!(!source.accepts(99).await);
+    points_continue(&standby.client, 1).await;
+}

@@ -24,12 +24,15 @@ pub struct Stretch {
 pub struct Evictor {
     /// Bytes that have left lately. The store frees their space with a delay.
     recent_bytes: u64,
+    /// Use of the disk in the last round.
+    used_bytes: u64,
 }
 
 impl Evictor {
     /// Begins a round, and returns the bytes that should leave.
     pub fn excess(&mut self, capacity_bytes: u64, used_bytes: u64) -> u64 {
-        self.recent_bytes -= self.recent_bytes.div_ceil(8);
+        let freed = std::mem::replace(&mut self.used_bytes, used_bytes).saturating_sub(used_bytes);
+        self.recent_bytes -= self.recent_bytes.div_ceil(8).max(freed).min(self.recent_bytes);
         used_bytes.saturating_sub(capacity_bytes / 100 * USED_PERCENT_MAX + self.recent_bytes)
     }
 
@@ -73,5 +76,8 @@ mod tests {
 
         let later = (0..40).map(|_| evictor.excess(1_000, 800)).max();
         assert_eq!(later, Some(100), "the space has not come");
+
+        evictor.choose(vec![stretch(5, 1, 20)], 40);
+        assert_eq!(evictor.excess(1_000, 760), 60, "the space has come");
     }
 }

@@ -23,7 +23,12 @@ const COPIES_MAX: usize = 8;
 
 /// Segments that the own bucket is known to have, by group. A base names all of them again.
 #[derive(Default)]
-pub(super) struct Copied(BTreeMap<u64, BTreeSet<SegmentName>>);
+pub(super) struct Copied {
+    names: BTreeMap<u64, BTreeSet<SegmentName>>,
+    /// False while a point of another generation is copied. Its logs may start earlier, and so need
+    /// more of an index's segments.
+    are_indexes_whole: bool,
+}
 
 /// Names the segments of the groups.
 type Named = BTreeMap<u64, NamedSegments>;
@@ -37,12 +42,19 @@ impl Archiver {
         earlier: Option<&Point>,
         copied: &mut Copied,
     ) -> Result<(), ArchiveError> {
+        copied.are_indexes_whole = earlier.is_none_or(|at| at.generations == point.generations);
+        if !copied.are_indexes_whole {
+            copied.names.clear();
+        }
+
         let (named, rebased) = self.copy_journals(source, point, earlier).await?;
         self.copy_segments(source, point, &named, copied).await?;
 
-        copied.0.retain(|group, _| point.groups.contains_key(group) && !rebased.contains(group));
+        copied
+            .names
+            .retain(|group, _| point.groups.contains_key(group) && !rebased.contains(group));
         for (group, named) in named {
-            copied.0.entry(group).or_default().extend(named.segments.iter().map(|at| at.name));
+            copied.names.entry(group).or_default().extend(named.segments.iter().map(|at| at.name));
         }
 
         let object = ObjectWriter::of(point_key(point.number), point);
@@ -125,13 +137,13 @@ impl Archiver {
     ) -> Result<(), ArchiveError> {
         let mut wanted = Vec::new();
         for (&group, NamedSegments { segments, start }) in named {
-            let known = copied.0.get(&group);
+            let known = copied.names.get(&group);
             let is_new = |at: &&Segment| known.is_none_or(|known| !known.contains(&at.name));
             wanted.extend(segments.iter().filter(is_new).map(|at| (group, *at, *start)));
         }
 
         let copy = |(group, segment, start)| async move {
-            match self.copy_segment(source, RaftGroupId(group), segment, start).await {
+            match self.copy_segment(source, RaftGroupId(group), segment, start, copied).await {
                 Err(error) if error.is_damage() => Ok(Some(group)),
                 outcome => outcome.map(|()| None),
             }
@@ -144,7 +156,7 @@ impl Archiver {
             let machine = source.group(group, &point.groups[&id]).await?.machine;
             let Some(state) = machine.partition() else { continue };
             for segment in state.segments.segments_in(point.archive) {
-                self.copy_segment(source, group, *segment, state.cut.offset).await?;
+                self.copy_segment(source, group, *segment, state.cut.offset, copied).await?;
             }
         }
         Ok(())
@@ -157,17 +169,23 @@ impl Archiver {
         group: RaftGroupId,
         segment: Segment,
         start: u64,
+        copied: &'a Copied,
     ) -> BoxFuture<'a, Result<(), ArchiveError>> {
         Box::pin(async move {
             let key = segment_key(group, segment.name);
-            if segment.extent.end <= start || self.archive.has(&key).await? {
+            if segment.extent.end <= start {
                 return Ok(());
             }
 
-            if segment.level > 0 {
+            let is_present = self.archive.has(&key).await?;
+            if segment.level > 0 && !(is_present && copied.are_indexes_whole) {
                 for below in source.footer(group, &segment).await?.segments {
-                    self.copy_segment(source, group, below, start).await?;
+                    self.copy_segment(source, group, below, start, copied).await?;
                 }
+            }
+
+            if is_present {
+                return Ok(());
             }
 
             let footer = segment.footer_position..segment.footer_position + segment.footer_bytes;

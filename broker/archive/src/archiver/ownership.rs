@@ -85,15 +85,23 @@ impl Archiver {
         Ok(id)
     }
 
-    /// Refuses to leave an archive that has the only copy of a record. Returns its id if only its
-    /// root is missing.
+    /// Refuses to leave an archive that has the only copy of a record, or a final point. Returns its
+    /// id if only its root is missing.
     async fn needed_archive(
         &self,
         meta: &MetadataState,
         found: Option<&Root>,
     ) -> Result<Option<u64>, ArchiveError> {
         let left = meta.archive().filter(|claim| found.is_none_or(|root| root.id != claim.archive));
-        let Some(ArchiveClaim { archive, url, .. }) = left else { return Ok(None) };
+        let Some(ArchiveClaim { archive, url, is_demoted, is_replaced, .. }) = left else {
+            return Ok(None);
+        };
+        if *is_demoted && !is_replaced && *url != self.settings.url {
+            return Err(ArchiveError::Unsuitable(format!(
+                "a standby may still take the final point in {url}; return to that url, and remove \
+                 demoted first"
+            )));
+        }
         if !self.has_cold_records().await? {
             return Ok(None);
         }

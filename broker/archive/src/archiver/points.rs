@@ -167,13 +167,8 @@ impl Archiver {
 
         let archive = self.own_archive(meta).await?;
         let known = self.shared.lock().newest.clone().filter(|point| point.archive == archive);
-        let newest = match known {
-            Some(point) if !point.is_final => Newest::from(point),
-            known => {
-                let known = known.map(Newest::from).unwrap_or_default();
-                self.find_newest(&self.archive, &known).await?
-            }
-        };
+        let known = known.map(Newest::from).unwrap_or_default();
+        let newest = self.find_newest(&self.archive, &known).await?;
         let has_stopped = self.is_demoted && meta.refuses_clients() && newest.is_own(meta);
         if let Some(last) = newest.point.clone().filter(|point| has_stopped && point.is_final) {
             return Ok((last, None));

@@ -17,12 +17,13 @@ use weir_core::node::Node;
 
 /// Time between two searches for replicas that wait.
 const SEARCH_MS: u64 = 1_000;
-/// Shortest and longest wait for a replica that is busy.
-const BUSY_MS: Range<u64> = 2..500;
+/// Shortest and longest wait for a replica that is busy. After the longest, the memory goes to the
+/// uploads, which a full disk needs. The next search continues.
+const BUSY_MS: Range<u64> = 2..4_000;
 /// Limit of the groups that are read at one time.
-pub(super) const GROUPS_MAX: usize = 16;
+const GROUPS_MAX: usize = 8;
 /// Blocks of a segment that one request downloads.
-const BLOCKS_AT_ONCE: usize = 4;
+const BLOCKS_AT_ONCE: usize = 2;
 
 impl Archiver {
     pub(super) async fn seed_replicas(&self) {
@@ -104,15 +105,16 @@ impl Archiver {
     async fn give(&self, seed: &Arc<Seed>, part: SeedPart) -> Result<bool, ArchiveError> {
         let (shard, part) = (self.host.shards().of(seed.group), Arc::new(part));
         let mut wait_ms = BUSY_MS.start;
-        loop {
+        while BUSY_MS.contains(&wait_ms) {
             let (seed, part) = (seed.clone(), part.clone());
             match self.host.in_shard(shard, move |node: &mut Node| node.seed(&seed, &part)).await? {
                 Seeded::Taken => return Ok(true),
                 Seeded::Done => return Ok(false),
                 Seeded::Later => self.host.sleep(wait_ms).await,
             }
-            wait_ms = BUSY_MS.end.min(2 * wait_ms);
+            wait_ms *= 2;
         }
+        Err(ArchiveError::Interrupted("the disk is full, or slow".to_owned()))
     }
 }
 

@@ -55,6 +55,10 @@ fn refused(text: impl Into<String>) -> ArchiveError {
     ArchiveError::Refused(text.into())
 }
 
+fn no_point() -> ArchiveError {
+    ArchiveError::Interrupted("the source has no point; check its url".to_owned())
+}
+
 impl Archiver {
     /// Does one round. Returns true once the cluster is promoted.
     pub(super) async fn stand_by(
@@ -71,34 +75,15 @@ impl Archiver {
         self.probe().await?;
         known.own = self.find_newest(&self.archive, &known.own).await?;
         if let Some(own) = known.own.point.clone() {
-            self.show_copy(&own);
             if own.cluster_id == meta.cluster_id && own.replaced_by.is_empty() {
-                return self.import(&own).await.map(|()| true);
+                return self.finish_promotion(&own).await;
             }
+            self.show_copy(&own);
         }
 
-        // The source may be lost with its region.
-        let may_do_without = standby.source.is_some()
-            && known.own.point.is_some()
-            && standby.promotion.is_some_and(|promotion| promotion != Promotion::Final);
-        let source = standby.source.as_ref().unwrap_or(&self.archive);
-        match self.find_newest(source, &known.source).await {
-            Ok(newest) => {
-                known.source = newest;
-                match self.follow(standby, source, meta, known).await {
-                    Err(error) if may_do_without && error.is_damage() => {
-                        self.host.report(Event::Failed("copy the newest point", error));
-                    }
-                    followed => followed?,
-                }
-            }
-            Err(ArchiveError::Bucket(_)) if may_do_without => {}
-            Err(error) => return Err(error),
-        }
-
+        self.reach_source(standby, meta, known).await?;
         let Some(promotion) = standby.promotion else { return Ok(false) };
         let newest = known.own.point.clone().expect("a point was copied");
-        check_replaced(standby, meta, known.source.point.as_deref().unwrap_or(&newest))?;
         let chosen = choose_in(&self.archive, promotion, &newest).await?;
 
         // Only a listing finds the point if its creation seems to fail.
@@ -108,10 +93,52 @@ impl Archiver {
             None => last + 1,
         };
         let first = self.take_over(meta, &chosen, &newest, number).await?;
-        self.import(&first).await.map(|()| true)
+        self.finish_promotion(&first).await
     }
 
-    /// Fences the source if a promotion asks for that, and then copies it.
+    async fn finish_promotion(&self, own: &Point) -> Result<bool, ArchiveError> {
+        if own.recovery_term == 0 {
+            return Err(refused(
+                "this cluster has written points to its url before it became a standby; choose an \
+                 empty url",
+            ));
+        }
+        self.import(own).await.map(|()| true)
+    }
+
+    /// Follows the source. That may be lost with its region, so a promotion that names the cluster
+    /// of the own copies can do without it.
+    async fn reach_source(
+        &self,
+        standby: &Standby,
+        meta: &MetadataState,
+        known: &mut Following,
+    ) -> Result<(), ArchiveError> {
+        let is_named = |own: &Arc<Point>| {
+            standby.replaces.as_deref() == Some(own.owner()) || own.owner() == meta.cluster_id
+        };
+        let may_do_without = standby.source.is_some()
+            && standby.promotion.is_some_and(|promotion| promotion != Promotion::Final)
+            && known.own.point.as_ref().is_some_and(is_named);
+
+        let source = standby.source.as_ref().unwrap_or(&self.archive);
+        known.source = match self.find_newest(source, &known.source).await {
+            Err(ArchiveError::Bucket(_)) | Ok(Newest { point: None, .. }) if may_do_without => {
+                return Ok(());
+            }
+            newest => newest?,
+        };
+
+        match self.follow(standby, source, meta, known).await {
+            Err(error) if may_do_without && error.is_damage() => {
+                self.host.report(Event::Failed("copy the newest point", error));
+                Ok(())
+            }
+            followed => followed,
+        }
+    }
+
+    /// Copies the source, and fences it if a promotion asks for that and is going to succeed.
     async fn follow(
         &self,
         standby: &Standby,
@@ -119,34 +146,31 @@ impl Archiver {
         meta: &MetadataState,
         known: &mut Following,
     ) -> Result<(), ArchiveError> {
-        let empty = || ArchiveError::Interrupted("the source has no point; check its url".into());
-        let mut newest = known.source.point.clone().ok_or_else(empty)?;
+        let newest = known.source.point.clone().ok_or_else(no_point)?;
         self.show_owner(&newest);
         self.check_own_bucket(source, &newest, known.own.point.as_deref()).await?;
+        self.copy_newest(standby, newest.clone(), known).await?;
 
-        if let Some(promotion) = standby.promotion {
-            check_replaced(standby, meta, &newest)?;
-            if standby.replaces.is_some() && newest.owner() != meta.cluster_id {
-                // A promotion that is going to be refused must not stop the source.
-                let chosen = choose_in(source, promotion, &newest).await?;
-                self.check_recovery(source, meta, &chosen).await?;
-
-                let may_be_late = standby.source.is_some() && promotion != Promotion::Final;
-                match self.fence(source, meta, &known.source).await {
-                    Err(ArchiveError::Bucket(_)) if may_be_late => {}
-                    fence => {
-                        newest = fence?;
-                        known.source = newest.clone().into();
-                    }
-                }
-            }
-        }
-
-        if standby.source.is_none() {
-            known.own = newest.into();
+        let Some(promotion) = standby.promotion else { return Ok(()) };
+        check_replaced(standby, meta, &newest)?;
+        if standby.replaces.is_none() || newest.owner() == meta.cluster_id {
             return Ok(());
         }
-        self.copy_newest(source, standby.promotion, newest, known).await
+        let chosen = choose_in(&self.archive, promotion, &newest).await?;
+        self.check_recovery(meta, &chosen).await?;
+
+        // A running source has gone on meanwhile.
+        if promotion != Promotion::Final {
+            known.source = self.find_newest(source, &known.source).await?;
+            check_replaced(standby, meta, known.source.point.as_deref().ok_or_else(no_point)?)?;
+        }
+        let may_be_late = standby.source.is_some() && promotion != Promotion::Final;
+        let fence = match self.fence(source, meta, &known.source).await {
+            Err(ArchiveError::Bucket(_)) if may_be_late => return Ok(()),
+            fence => fence?,
+        };
+        known.source = fence.clone().into();
+        self.copy_newest(standby, fence, known).await
     }
 
     /// Refuses an own bucket whose points are not the source's, because a copy would fence the
@@ -171,18 +195,21 @@ impl Archiver {
     /// Copies the newest point, after the earlier ones that a promotion may need.
     async fn copy_newest(
         &self,
-        source: &Archive,
-        promotion: Option<Promotion>,
+        standby: &Standby,
         newest: Arc<Point>,
         known: &mut Following,
     ) -> Result<(), ArchiveError> {
+        let Some(source) = &standby.source else {
+            known.own = newest.into();
+            return Ok(());
+        };
         if known.own.point.is_none() {
             self.copy_root(source).await?;
         }
 
         let mut numbers = vec![newest.number];
         numbers.extend(newest.newest_exact.map(|exact| exact.number));
-        if let Some(Promotion::Point(number)) = promotion {
+        if let Some(Promotion::Point(number)) = standby.promotion {
             numbers.extend(Some(number).filter(|at| (newest.horizon..newest.number).contains(at)));
         }
         numbers.sort_unstable();
@@ -264,15 +291,19 @@ impl Archiver {
     /// Returns false unless this broker is the controller of the promoted cluster.
     async fn try_to_fence(&self, source: &Archive, replaced: &str) -> Result<bool, ArchiveError> {
         let meta = self.host.in_shard(FIRST_SHARD, |node| node.metadata().state().clone()).await?;
-        if meta.recovery.is_none() || self.shared.lock().status.is_none() {
+        let Some(recovery) = meta.recovery.filter(|_| self.shared.lock().status.is_some()) else {
             return Ok(false);
+        };
+        if self.archive.point(recovery.point).await?.replaces != replaced {
+            return Err(refused(format!(
+                "this cluster was promoted without replacing {replaced}, and lacks its later records"
+            )));
         }
 
         let checking = || "the source has not answered yet".to_owned();
         self.shared.lock().unfenced.get_or_insert_with(checking);
         let newest = self.find_newest(source, &Newest::default()).await?;
-        let is_replaced = |point: &Arc<Point>| point.owner() == replaced;
-        if replaced != meta.cluster_id && newest.point.as_ref().is_some_and(is_replaced) {
+        if newest.point.as_ref().ok_or_else(no_point)?.owner() == replaced {
             self.fence(source, &meta, &newest).await?;
         }
         Ok(true)

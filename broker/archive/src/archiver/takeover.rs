@@ -1,7 +1,6 @@
 //! A promotion: the first point of a new generation, and then the metadata that continues it. Each
 //! step can be repeated, also by another controller.
 
-use super::seeding::GROUPS_MAX;
 use super::{Archiver, ObjectKind};
 use crate::format::{
     GroupRecord, JournalName, ObjectWriter, Piece, PiecePlace, Point, PointMark, point_key,
@@ -20,6 +19,9 @@ use weir_core::machine::metadata::state::{ArchiveClaim, MetadataState};
 use weir_core::shards::FIRST_SHARD;
 use weir_core::storage::Checkpoint;
 
+/// Limit of the groups that are read at one time.
+const GROUPS_MAX: usize = 16;
+
 /// A group, with the memory that it takes.
 type Read = (RaftGroupId, RecoveredGroup, Box<dyn Send>);
 
@@ -33,7 +35,6 @@ impl Archiver {
     /// Returns the metadata of a point if this cluster can continue it.
     pub(super) async fn check_recovery(
         &self,
-        archive: &Archive,
         own: &MetadataState,
         point: &Point,
     ) -> Result<Arc<MetadataState>, ArchiveError> {
@@ -43,7 +44,7 @@ impl Archiver {
             return Err(ArchiveError::Refused(text));
         }
 
-        let source = metadata_of(archive, point).await?;
+        let source = metadata_of(&self.archive, point).await?;
         self.plan_import(own, &source, point)?;
         Ok(source)
     }
@@ -75,13 +76,13 @@ impl Archiver {
         newest: &Point,
         number: u64,
     ) -> Result<Point, ArchiveError> {
-        let source = self.check_recovery(&self.archive, own, chosen).await?;
+        let source = self.check_recovery(own, chosen).await?;
         let now_ms = self.host.in_shard(FIRST_SHARD, |node| node.confirmed_ms()).await?;
         let unconfirmed = || ArchiveError::Interrupted("no majority confirms the time".to_owned());
         let mark =
             PointMark { number, time_ms: now_ms.ok_or_else(unconfirmed)?.max(newest.time_ms) };
 
-        let mut takeover = Takeover::new(source, own, newest.generation() + 1);
+        let mut takeover = Takeover::new(source, own, chosen.generation()..newest.generation() + 1);
         let mut groups = std::pin::pin!(self.read_groups(chosen, takeover.groups()));
         while let Some((id, group, _memory)) = groups.try_next().await? {
             let record = chosen.groups.get(&id.0);
@@ -109,6 +110,7 @@ impl Archiver {
             is_final: false,
             replaced_by: String::new(),
             recovery_term: takeover.term(),
+            replaces: self.standby.as_ref().and_then(|at| at.replaces.clone()).unwrap_or_default(),
             ..chosen.clone()
         };
 

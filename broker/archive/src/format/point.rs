@@ -123,6 +123,9 @@ pub struct Point {
     /// Such a point still has the metadata of the cluster before it.
     #[prost(uint64, tag = "18")]
     pub recovery_term: u64,
+    /// In such a point, the cluster that a person has named to be stopped; empty for none.
+    #[prost(string, tag = "19")]
+    pub replaces: String,
 }
 
 impl Point {

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 // Each counter rises beyond what the lost cluster can have used since the point.
@@ -37,21 +38,23 @@ pub struct Takeover {
     /// The partitions of the topics that must stay on the disks.
     local_groups: BTreeSet<u64>,
     remains: Remains,
+    terms_skipped: u64,
     steps_skipped: u64,
     highest_term: u64,
 }
 
 impl Takeover {
-    /// Begins with the metadata of the point, and that of the cluster which is the archive's
-    /// `generation`.
-    pub fn new(meta: Arc<MetadataState>, own: &MetadataState, generation: u64) -> Self {
+    /// Begins with the metadata of the point and of the new cluster. `generations` reach from the
+    /// one to the other; those in between may have continued the same point.
+    pub fn new(meta: Arc<MetadataState>, own: &MetadataState, generations: Range<u64>) -> Self {
         let highest_term = meta.first_term.max(own.first_term);
-        let steps_skipped = generation * STEPS_SKIPPED;
+        let terms_skipped = (generations.end - generations.start).max(1) * TERMS_SKIPPED;
+        let steps_skipped = generations.end * STEPS_SKIPPED;
         let remains = Remains { last_step: steps_skipped, ..Default::default() };
 
         let local = meta.topics.values().filter(|topic| !topic.spec.may_leave_disks());
         let local_groups = local.flat_map(|topic| &topic.groups).copied().collect();
-        Self { meta, local_groups, remains, steps_skipped, highest_term }
+        Self { meta, local_groups, remains, terms_skipped, steps_skipped, highest_term }
     }
 
     /// Lists the groups to continue, each with the checkpoint for a point that lacks it.
@@ -88,7 +91,7 @@ impl Takeover {
 
     /// The term in which the groups begin. The added entries have the one before it.
     pub fn term(&self) -> u64 {
-        self.highest_term + TERMS_SKIPPED
+        self.highest_term + self.terms_skipped
     }
 
     /// Returns the entries that follow a group, at least one. `now_ms` is the time since the epoch.

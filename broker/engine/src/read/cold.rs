@@ -161,7 +161,7 @@ pub async fn find_starts(engine: &Engine) {
         return std::future::pending().await;
     }
 
-    let find = async |start: ColdStart| {
+    let find = |start: ColdStart| async move {
         let Some(partition) = engine.view.partition(start.group) else { return };
         // After a failure, the core names this start again.
         if let Ok(offset) = partition.offset_at(start.time_ms).await {
@@ -173,6 +173,6 @@ pub async fn find_starts(engine: &Engine) {
         clock::pause(STARTS_INTERVAL).await;
         let starts = engine.driver.update_shards(Node::cold_starts).await.unwrap_or_default();
         let starts = futures::stream::iter(starts.concat());
-        starts.for_each_concurrent(PARALLEL_STARTS_MAX, |start| find(start)).await;
+        starts.for_each_concurrent(PARALLEL_STARTS_MAX, find).await;
     }
 }

@@ -32,6 +32,10 @@ spec:
     - jsonPath: .status.moves.running
       name: Moves
       type: integer
+    - jsonPath: .status.archive.role
+      name: Role
+      priority: 1
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -82,6 +86,11 @@ spec:
                 description: 'The bucket to which brokers continuously upload the cluster. Default: none.'
                 nullable: true
                 properties:
+                  demoted:
+                    description: |-
+                      Refuse clients and write a final point, from which a standby takes over without loss. A
+                      change needs no restart.
+                    type: boolean
                   history:
                     description: |-
                       Time for which points, and so deleted records, remain; `10s` to `365d`, and at least three
@@ -1312,6 +1321,54 @@ spec:
                       (`trafficDistribution: PreferClose`, Kubernetes 1.31 or later). Default: false.
                     type: boolean
                 type: object
+              standby:
+                description: |-
+                  Makes a cluster without topics follow an archive, and recover from it. It needs `archive`,
+                  and may stay after the promotion. `promote` and `replaces` need no restart.
+                nullable: true
+                properties:
+                  promote:
+                    description: |-
+                      The point from which the cluster begins to serve: `final` (the last one of a demoted
+                      cluster), `exact` (the newest exact one), `latest`, or a point's number. Default: wait.
+                    nullable: true
+                    pattern: ^(final|exact|latest|[0-9]{1,18})$
+                    x-kubernetes-int-or-string: true
+                  replaces:
+                    description: |-
+                      Id of the cluster that the promotion fences; see `status.archive.sourceClusterId`. With this
+                      resource's own `status.clusterId`, the brokers form a new cluster once all their volumes are
+                      empty. Default: the source is only read.
+                    maxLength: 128
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  source:
+                    description: 'The archive to follow. Default: that of `spec.archive`.'
+                    nullable: true
+                    properties:
+                      secretName:
+                        description: |-
+                          Secret with the variables of the source's store, as for `spec.archive`. A change of its
+                          contents rolls the pods. Default: the credentials of `spec.archive`.
+                        maxLength: 253
+                        nullable: true
+                        pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                        type: string
+                      url:
+                        description: '`spec.archive.url` of the other cluster.'
+                        maxLength: 1024
+                        type: string
+                        x-kubernetes-validations:
+                        - message: use s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///PATH; credentials belong in the Secret of secretName
+                          rule: self.matches('^((s3|gs|az)://[A-Za-z0-9][-A-Za-z0-9._]*(/[^?]*)?|file:///[^?]*)$')
+                    required:
+                    - url
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - message: 'promote: final needs replaces; status.archive.sourceClusterId has the value'
+                  rule: has(self.replaces) || !has(self.promote) || type(self.promote) != string || self.promote != 'final'
               storage:
                 default:
                   size: 10Gi
@@ -1660,6 +1717,10 @@ spec:
             x-kubernetes-validations:
             - message: topicDefaults.replicas cannot be more than brokers
               rule: '!has(self.topicDefaults) || !has(self.topicDefaults.replicas) || self.topicDefaults.replicas <= self.brokers'
+            - message: standby needs an archive of its own; set archive.url
+              rule: '!has(self.standby) || has(self.archive)'
+            - message: a promotion from the cluster's own archive needs standby.replaces
+              rule: '!has(self.standby) || !has(self.archive) || !has(self.standby.promote) || has(self.standby.replaces) || has(self.standby.source) && self.standby.source.url != self.archive.url'
           status:
             default:
               observedGeneration: -1
@@ -1676,9 +1737,12 @@ spec:
                 nullable: true
                 type: string
               archive:
-                description: Newest points in the bucket of `spec.archive`.
+                description: Role of the cluster, and the newest points in the bucket of `spec.archive`.
                 nullable: true
                 properties:
+                  final:
+                    description: True if the newest point is the last one of a demoted cluster.
+                    type: boolean
                   measuredAt:
                     description: |-
                       Time at which these points were the newest. They are updated each minute, and whenever the
@@ -1686,7 +1750,7 @@ spec:
                     format: date-time
                     type: string
                   newest:
-                    description: Newest point of any kind.
+                    description: Newest point of any kind; for a standby, the newest that it has copied.
                     nullable: true
                     properties:
                       number:
@@ -1717,6 +1781,14 @@ spec:
                     - number
                     - time
                     type: object
+                  role:
+                    description: '`Primary`, `Standby`, `Demoted` or `Fenced`. Only a primary serves clients.'
+                    nullable: true
+                    type: string
+                  sourceClusterId:
+                    description: 'Id of the cluster that has written a standby''s source: the value for `standby.replaces`.'
+                    nullable: true
+                    type: string
                   url:
                     description: URL that the brokers use.
                     type: string

@@ -457,7 +457,10 @@ type ReadTransactionEndsResponse struct {
 	Ends     []*TransactionEnd `protobuf:"bytes,1,rep,name=ends,proto3" json:"ends,omitempty"`
 	NextPage uint64            `protobuf:"varint,2,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"`
 	// Offset up to which the log was read.
-	NextOffset    uint64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	NextOffset uint64 `protobuf:"varint,3,opt,name=next_offset,json=nextOffset,proto3" json:"next_offset,omitempty"`
+	// If it is set, the page is empty: the batches before this offset are only in the archive, which
+	// does not have the ends of their transactions.
+	ColdEnd       uint64 `protobuf:"varint,4,opt,name=cold_end,json=coldEnd,proto3" json:"cold_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,6 +512,13 @@ func (x *ReadTransactionEndsResponse) GetNextPage() uint64 {
 func (x *ReadTransactionEndsResponse) GetNextOffset() uint64 {
 	if x != nil {
 		return x.NextOffset
+	}
+	return 0
+}
+
+func (x *ReadTransactionEndsResponse) GetColdEnd() uint64 {
+	if x != nil {
+		return x.ColdEnd
 	}
 	return 0
 }
@@ -1276,12 +1286,13 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\x1aReadTransactionEndsRequest\x12(\n" +
 	"\x02of\x18\x01 \x01(\v2\x18.weir.v1.BackupPartitionR\x02of\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04page\x18\x03 \x01(\x04R\x04page\"\x88\x01\n" +
+	"\x04page\x18\x03 \x01(\x04R\x04page\"\xa3\x01\n" +
 	"\x1bReadTransactionEndsResponse\x12+\n" +
 	"\x04ends\x18\x01 \x03(\v2\x17.weir.v1.TransactionEndR\x04ends\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\x04R\bnextPage\x12\x1f\n" +
 	"\vnext_offset\x18\x03 \x01(\x04R\n" +
-	"nextOffset\"\x9e\x01\n" +
+	"nextOffset\x12\x19\n" +
+	"\bcold_end\x18\x04 \x01(\x04R\acoldEnd\"\x9e\x01\n" +
 	"\x0eTransactionEnd\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1f\n" +
 	"\vproducer_id\x18\x02 \x01(\x04R\n" +

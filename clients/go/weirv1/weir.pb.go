@@ -128,6 +128,10 @@ const (
 	ArchiveState_ARCHIVE_STATE_ARCHIVE_IN_USE ArchiveState = 6
 	// Another cluster has taken over this cluster's archive. Nothing is written.
 	ArchiveState_ARCHIVE_STATE_FENCED ArchiveState = 7
+	// The cluster cannot be promoted as its settings ask, or cannot be a standby.
+	ArchiveState_ARCHIVE_STATE_PROMOTION_REFUSED ArchiveState = 8
+	// The cluster is promoted, but the cluster that it replaces may still accept messages.
+	ArchiveState_ARCHIVE_STATE_SOURCE_NOT_FENCED ArchiveState = 9
 )
 
 // Enum value maps for ArchiveState.
@@ -141,6 +145,8 @@ var (
 		5: "ARCHIVE_STATE_BUCKET_UNSUITABLE",
 		6: "ARCHIVE_STATE_ARCHIVE_IN_USE",
 		7: "ARCHIVE_STATE_FENCED",
+		8: "ARCHIVE_STATE_PROMOTION_REFUSED",
+		9: "ARCHIVE_STATE_SOURCE_NOT_FENCED",
 	}
 	ArchiveState_value = map[string]int32{
 		"ARCHIVE_STATE_UNSPECIFIED":        0,
@@ -151,6 +157,8 @@ var (
 		"ARCHIVE_STATE_BUCKET_UNSUITABLE":  5,
 		"ARCHIVE_STATE_ARCHIVE_IN_USE":     6,
 		"ARCHIVE_STATE_FENCED":             7,
+		"ARCHIVE_STATE_PROMOTION_REFUSED":  8,
+		"ARCHIVE_STATE_SOURCE_NOT_FENCED":  9,
 	}
 )
 
@@ -179,6 +187,67 @@ func (x ArchiveState) Number() protoreflect.EnumNumber {
 // Deprecated: Use ArchiveState.Descriptor instead.
 func (ArchiveState) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_weir_proto_rawDescGZIP(), []int{1}
+}
+
+// What a cluster is to its archive. Only a primary serves clients.
+type ArchiveRole int32
+
+const (
+	// The controller did not answer, or is of a version without standbys.
+	ArchiveRole_ARCHIVE_ROLE_UNSPECIFIED ArchiveRole = 0
+	// It writes points.
+	ArchiveRole_ARCHIVE_ROLE_PRIMARY ArchiveRole = 1
+	// It copies the points of its source, and waits for its promotion.
+	ArchiveRole_ARCHIVE_ROLE_STANDBY ArchiveRole = 2
+	// It ends its archive with a final point.
+	ArchiveRole_ARCHIVE_ROLE_DEMOTED ArchiveRole = 3
+	// Another cluster has replaced it.
+	ArchiveRole_ARCHIVE_ROLE_FENCED ArchiveRole = 4
+)
+
+// Enum value maps for ArchiveRole.
+var (
+	ArchiveRole_name = map[int32]string{
+		0: "ARCHIVE_ROLE_UNSPECIFIED",
+		1: "ARCHIVE_ROLE_PRIMARY",
+		2: "ARCHIVE_ROLE_STANDBY",
+		3: "ARCHIVE_ROLE_DEMOTED",
+		4: "ARCHIVE_ROLE_FENCED",
+	}
+	ArchiveRole_value = map[string]int32{
+		"ARCHIVE_ROLE_UNSPECIFIED": 0,
+		"ARCHIVE_ROLE_PRIMARY":     1,
+		"ARCHIVE_ROLE_STANDBY":     2,
+		"ARCHIVE_ROLE_DEMOTED":     3,
+		"ARCHIVE_ROLE_FENCED":      4,
+	}
+)
+
+func (x ArchiveRole) Enum() *ArchiveRole {
+	p := new(ArchiveRole)
+	*p = x
+	return p
+}
+
+func (x ArchiveRole) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ArchiveRole) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_weir_proto_enumTypes[2].Descriptor()
+}
+
+func (ArchiveRole) Type() protoreflect.EnumType {
+	return &file_weir_v1_weir_proto_enumTypes[2]
+}
+
+func (x ArchiveRole) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ArchiveRole.Descriptor instead.
+func (ArchiveRole) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{2}
 }
 
 // The mechanism that removes the records of a topic.
@@ -219,11 +288,11 @@ func (x CleanupPolicy) String() string {
 }
 
 func (CleanupPolicy) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_weir_proto_enumTypes[2].Descriptor()
+	return file_weir_v1_weir_proto_enumTypes[3].Descriptor()
 }
 
 func (CleanupPolicy) Type() protoreflect.EnumType {
-	return &file_weir_v1_weir_proto_enumTypes[2]
+	return &file_weir_v1_weir_proto_enumTypes[3]
 }
 
 func (x CleanupPolicy) Number() protoreflect.EnumNumber {
@@ -232,7 +301,7 @@ func (x CleanupPolicy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CleanupPolicy.Descriptor instead.
 func (CleanupPolicy) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{3}
 }
 
 // Distribution of messages among the consumers of a subscription.
@@ -283,11 +352,11 @@ func (x SubscriptionMode) String() string {
 }
 
 func (SubscriptionMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_weir_proto_enumTypes[3].Descriptor()
+	return file_weir_v1_weir_proto_enumTypes[4].Descriptor()
 }
 
 func (SubscriptionMode) Type() protoreflect.EnumType {
-	return &file_weir_v1_weir_proto_enumTypes[3]
+	return &file_weir_v1_weir_proto_enumTypes[4]
 }
 
 func (x SubscriptionMode) Number() protoreflect.EnumNumber {
@@ -296,7 +365,7 @@ func (x SubscriptionMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SubscriptionMode.Descriptor instead.
 func (SubscriptionMode) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{4}
 }
 
 // How an exchange selects among its bindings.
@@ -346,11 +415,11 @@ func (x ExchangeType) String() string {
 }
 
 func (ExchangeType) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_weir_proto_enumTypes[4].Descriptor()
+	return file_weir_v1_weir_proto_enumTypes[5].Descriptor()
 }
 
 func (ExchangeType) Type() protoreflect.EnumType {
-	return &file_weir_v1_weir_proto_enumTypes[4]
+	return &file_weir_v1_weir_proto_enumTypes[5]
 }
 
 func (x ExchangeType) Number() protoreflect.EnumNumber {
@@ -359,7 +428,7 @@ func (x ExchangeType) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExchangeType.Descriptor instead.
 func (ExchangeType) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{5}
 }
 
 // Free space on the disk of the sender.
@@ -399,11 +468,11 @@ func (x DiskState) String() string {
 }
 
 func (DiskState) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_weir_proto_enumTypes[5].Descriptor()
+	return file_weir_v1_weir_proto_enumTypes[6].Descriptor()
 }
 
 func (DiskState) Type() protoreflect.EnumType {
-	return &file_weir_v1_weir_proto_enumTypes[5]
+	return &file_weir_v1_weir_proto_enumTypes[6]
 }
 
 func (x DiskState) Number() protoreflect.EnumNumber {
@@ -412,7 +481,7 @@ func (x DiskState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DiskState.Descriptor instead.
 func (DiskState) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{6}
 }
 
 // A single message, as opposed to a record batch.
@@ -7844,7 +7913,12 @@ type ArchiveStatus struct {
 	// Absent before the first point.
 	Newest *ArchivePoint `protobuf:"bytes,4,opt,name=newest,proto3" json:"newest,omitempty"`
 	// Absent before the first exact point.
-	NewestExact   *ArchivePoint `protobuf:"bytes,5,opt,name=newest_exact,json=newestExact,proto3" json:"newest_exact,omitempty"`
+	NewestExact *ArchivePoint `protobuf:"bytes,5,opt,name=newest_exact,json=newestExact,proto3" json:"newest_exact,omitempty"`
+	Role        ArchiveRole   `protobuf:"varint,6,opt,name=role,proto3,enum=weir.v1.ArchiveRole" json:"role,omitempty"`
+	// Id of the cluster that has written a standby's source: the value for `standby.replaces`.
+	SourceClusterId string `protobuf:"bytes,7,opt,name=source_cluster_id,json=sourceClusterId,proto3" json:"source_cluster_id,omitempty"`
+	// True if the newest point is the last one of a demoted cluster.
+	IsFinal       bool `protobuf:"varint,8,opt,name=is_final,json=isFinal,proto3" json:"is_final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7912,6 +7986,27 @@ func (x *ArchiveStatus) GetNewestExact() *ArchivePoint {
 		return x.NewestExact
 	}
 	return nil
+}
+
+func (x *ArchiveStatus) GetRole() ArchiveRole {
+	if x != nil {
+		return x.Role
+	}
+	return ArchiveRole_ARCHIVE_ROLE_UNSPECIFIED
+}
+
+func (x *ArchiveStatus) GetSourceClusterId() string {
+	if x != nil {
+		return x.SourceClusterId
+	}
+	return ""
+}
+
+func (x *ArchiveStatus) GetIsFinal() bool {
+	if x != nil {
+		return x.IsFinal
+	}
+	return false
 }
 
 // A state of the whole cluster that the archive holds.
@@ -16212,13 +16307,16 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\ffull_brokers\x18\r \x03(\x04R\vfullBrokers\x12'\n" +
 	"\x0fdamaged_brokers\x18\x0e \x03(\x04R\x0edamagedBrokers\x12\x1c\n" +
 	"\tunchanged\x18\x0f \x01(\bR\tunchanged\x120\n" +
-	"\aarchive\x18\x10 \x01(\v2\x16.weir.v1.ArchiveStatusR\aarchive\"\xd1\x01\n" +
+	"\aarchive\x18\x10 \x01(\v2\x16.weir.v1.ArchiveStatusR\aarchive\"\xc2\x02\n" +
 	"\rArchiveStatus\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12+\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x15.weir.v1.ArchiveStateR\x05state\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12-\n" +
 	"\x06newest\x18\x04 \x01(\v2\x15.weir.v1.ArchivePointR\x06newest\x128\n" +
-	"\fnewest_exact\x18\x05 \x01(\v2\x15.weir.v1.ArchivePointR\vnewestExact\"?\n" +
+	"\fnewest_exact\x18\x05 \x01(\v2\x15.weir.v1.ArchivePointR\vnewestExact\x12(\n" +
+	"\x04role\x18\x06 \x01(\x0e2\x14.weir.v1.ArchiveRoleR\x04role\x12*\n" +
+	"\x11source_cluster_id\x18\a \x01(\tR\x0fsourceClusterId\x12\x19\n" +
+	"\bis_final\x18\b \x01(\bR\aisFinal\"?\n" +
 	"\fArchivePoint\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x04R\x06timeMs\"\x91\x02\n" +
@@ -16871,7 +16969,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x15MESSAGE_STATE_BACKOFF\x10\x02\x12\x1a\n" +
 	"\x16MESSAGE_STATE_RESERVED\x10\x03\x12\x16\n" +
 	"\x12MESSAGE_STATE_DEAD\x10\x04\x12\x1e\n" +
-	"\x1aMESSAGE_STATE_ACKNOWLEDGED\x10\x05*\x84\x02\n" +
+	"\x1aMESSAGE_STATE_ACKNOWLEDGED\x10\x05*\xce\x02\n" +
 	"\fArchiveState\x12\x1d\n" +
 	"\x19ARCHIVE_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15ARCHIVE_STATE_CURRENT\x10\x01\x12\x18\n" +
@@ -16880,7 +16978,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	" ARCHIVE_STATE_BUCKET_UNREACHABLE\x10\x04\x12#\n" +
 	"\x1fARCHIVE_STATE_BUCKET_UNSUITABLE\x10\x05\x12 \n" +
 	"\x1cARCHIVE_STATE_ARCHIVE_IN_USE\x10\x06\x12\x18\n" +
-	"\x14ARCHIVE_STATE_FENCED\x10\a*m\n" +
+	"\x14ARCHIVE_STATE_FENCED\x10\a\x12#\n" +
+	"\x1fARCHIVE_STATE_PROMOTION_REFUSED\x10\b\x12#\n" +
+	"\x1fARCHIVE_STATE_SOURCE_NOT_FENCED\x10\t*\x92\x01\n" +
+	"\vArchiveRole\x12\x1c\n" +
+	"\x18ARCHIVE_ROLE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14ARCHIVE_ROLE_PRIMARY\x10\x01\x12\x18\n" +
+	"\x14ARCHIVE_ROLE_STANDBY\x10\x02\x12\x18\n" +
+	"\x14ARCHIVE_ROLE_DEMOTED\x10\x03\x12\x17\n" +
+	"\x13ARCHIVE_ROLE_FENCED\x10\x04*m\n" +
 	"\rCleanupPolicy\x12\x19\n" +
 	"\x15CLEANUP_POLICY_DELETE\x10\x00\x12\x1a\n" +
 	"\x16CLEANUP_POLICY_COMPACT\x10\x01\x12%\n" +
@@ -17013,549 +17119,551 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 	return file_weir_v1_weir_proto_rawDescData
 }
 
-var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
 var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 212)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(MessageState)(0),                      // 0: weir.v1.MessageState
 	(ArchiveState)(0),                      // 1: weir.v1.ArchiveState
-	(CleanupPolicy)(0),                     // 2: weir.v1.CleanupPolicy
-	(SubscriptionMode)(0),                  // 3: weir.v1.SubscriptionMode
-	(ExchangeType)(0),                      // 4: weir.v1.ExchangeType
-	(DiskState)(0),                         // 5: weir.v1.DiskState
-	(*Message)(nil),                        // 6: weir.v1.Message
-	(*Header)(nil),                         // 7: weir.v1.Header
-	(*PublishRequest)(nil),                 // 8: weir.v1.PublishRequest
-	(*MessageNumber)(nil),                  // 9: weir.v1.MessageNumber
-	(*PublishMessagesRequest)(nil),         // 10: weir.v1.PublishMessagesRequest
-	(*PublishOpen)(nil),                    // 11: weir.v1.PublishOpen
-	(*PublishRoute)(nil),                   // 12: weir.v1.PublishRoute
-	(*PublishMessagesResponse)(nil),        // 13: weir.v1.PublishMessagesResponse
-	(*FailedMessages)(nil),                 // 14: weir.v1.FailedMessages
-	(*ProducerStamp)(nil),                  // 15: weir.v1.ProducerStamp
-	(*PublishResponse)(nil),                // 16: weir.v1.PublishResponse
-	(*MessagePosition)(nil),                // 17: weir.v1.MessagePosition
-	(*PublishToExchangeRequest)(nil),       // 18: weir.v1.PublishToExchangeRequest
-	(*PublishToExchangeResponse)(nil),      // 19: weir.v1.PublishToExchangeResponse
-	(*CancelScheduledRequest)(nil),         // 20: weir.v1.CancelScheduledRequest
-	(*CancelScheduledResponse)(nil),        // 21: weir.v1.CancelScheduledResponse
-	(*PublishBatch)(nil),                   // 22: weir.v1.PublishBatch
-	(*PublishAck)(nil),                     // 23: weir.v1.PublishAck
-	(*Error)(nil),                          // 24: weir.v1.Error
-	(*AllocateProducerIdsRequest)(nil),     // 25: weir.v1.AllocateProducerIdsRequest
-	(*AllocateProducerIdsResponse)(nil),    // 26: weir.v1.AllocateProducerIdsResponse
-	(*ReadRequest)(nil),                    // 27: weir.v1.ReadRequest
-	(*ReadResponse)(nil),                   // 28: weir.v1.ReadResponse
-	(*ListPendingRequest)(nil),             // 29: weir.v1.ListPendingRequest
-	(*ListPendingResponse)(nil),            // 30: weir.v1.ListPendingResponse
-	(*DeleteRecordsRequest)(nil),           // 31: weir.v1.DeleteRecordsRequest
-	(*DeleteRecordsResponse)(nil),          // 32: weir.v1.DeleteRecordsResponse
-	(*FetchRequest)(nil),                   // 33: weir.v1.FetchRequest
-	(*FetchResponse)(nil),                  // 34: weir.v1.FetchResponse
-	(*Batch)(nil),                          // 35: weir.v1.Batch
-	(*ListOffsetsRequest)(nil),             // 36: weir.v1.ListOffsetsRequest
-	(*ListOffsetsResponse)(nil),            // 37: weir.v1.ListOffsetsResponse
-	(*GetLatestRequest)(nil),               // 38: weir.v1.GetLatestRequest
-	(*GetLatestResponse)(nil),              // 39: weir.v1.GetLatestResponse
-	(*ListConsumersRequest)(nil),           // 40: weir.v1.ListConsumersRequest
-	(*ListConsumersResponse)(nil),          // 41: weir.v1.ListConsumersResponse
-	(*ConsumerStatus)(nil),                 // 42: weir.v1.ConsumerStatus
-	(*MessageRequest)(nil),                 // 43: weir.v1.MessageRequest
-	(*DescribeMessageResponse)(nil),        // 44: weir.v1.DescribeMessageResponse
-	(*SkipRequest)(nil),                    // 45: weir.v1.SkipRequest
-	(*SkipResponse)(nil),                   // 46: weir.v1.SkipResponse
-	(*ListConnectionsRequest)(nil),         // 47: weir.v1.ListConnectionsRequest
-	(*ListConnectionsResponse)(nil),        // 48: weir.v1.ListConnectionsResponse
-	(*ClientConnection)(nil),               // 49: weir.v1.ClientConnection
-	(*PullMessagesRequest)(nil),            // 50: weir.v1.PullMessagesRequest
-	(*PullMessagesResponse)(nil),           // 51: weir.v1.PullMessagesResponse
-	(*ReceivedMessage)(nil),                // 52: weir.v1.ReceivedMessage
-	(*ReceiveRequest)(nil),                 // 53: weir.v1.ReceiveRequest
-	(*ReceiveResponse)(nil),                // 54: weir.v1.ReceiveResponse
-	(*DeliveryTerms)(nil),                  // 55: weir.v1.DeliveryTerms
-	(*AcknowledgeIdsRequest)(nil),          // 56: weir.v1.AcknowledgeIdsRequest
-	(*NackIdsRequest)(nil),                 // 57: weir.v1.NackIdsRequest
-	(*ExtendIdsRequest)(nil),               // 58: weir.v1.ExtendIdsRequest
-	(*SettleIdsResponse)(nil),              // 59: weir.v1.SettleIdsResponse
-	(*FailedAckId)(nil),                    // 60: weir.v1.FailedAckId
-	(*AcknowledgeRequest)(nil),             // 61: weir.v1.AcknowledgeRequest
-	(*AcknowledgeWithPublishRequest)(nil),  // 62: weir.v1.AcknowledgeWithPublishRequest
-	(*AcknowledgeWithPublishResponse)(nil), // 63: weir.v1.AcknowledgeWithPublishResponse
-	(*AcknowledgeResponse)(nil),            // 64: weir.v1.AcknowledgeResponse
-	(*NackRequest)(nil),                    // 65: weir.v1.NackRequest
-	(*NackResponse)(nil),                   // 66: weir.v1.NackResponse
-	(*ExtendDeadlineRequest)(nil),          // 67: weir.v1.ExtendDeadlineRequest
-	(*ExtendDeadlineResponse)(nil),         // 68: weir.v1.ExtendDeadlineResponse
-	(*SettleRequest)(nil),                  // 69: weir.v1.SettleRequest
-	(*SettledLease)(nil),                   // 70: weir.v1.SettledLease
-	(*Redelivery)(nil),                     // 71: weir.v1.Redelivery
-	(*SettleResponse)(nil),                 // 72: weir.v1.SettleResponse
-	(*RefusedLease)(nil),                   // 73: weir.v1.RefusedLease
-	(*Nacked)(nil),                         // 74: weir.v1.Nacked
-	(*Extension)(nil),                      // 75: weir.v1.Extension
-	(*PullRequest)(nil),                    // 76: weir.v1.PullRequest
-	(*Outstanding)(nil),                    // 77: weir.v1.Outstanding
-	(*LeaseDuration)(nil),                  // 78: weir.v1.LeaseDuration
-	(*WhileAttached)(nil),                  // 79: weir.v1.WhileAttached
-	(*PullOpen)(nil),                       // 80: weir.v1.PullOpen
-	(*OffsetRange)(nil),                    // 81: weir.v1.OffsetRange
-	(*PullResponse)(nil),                   // 82: weir.v1.PullResponse
-	(*PullQuestion)(nil),                   // 83: weir.v1.PullQuestion
-	(*PullAnswer)(nil),                     // 84: weir.v1.PullAnswer
-	(*LeaseReport)(nil),                    // 85: weir.v1.LeaseReport
-	(*PassedOver)(nil),                     // 86: weir.v1.PassedOver
-	(*Redelivered)(nil),                    // 87: weir.v1.Redelivered
-	(*GetPositionRequest)(nil),             // 88: weir.v1.GetPositionRequest
-	(*GetPositionResponse)(nil),            // 89: weir.v1.GetPositionResponse
-	(*SeekRequest)(nil),                    // 90: weir.v1.SeekRequest
-	(*SeekResponse)(nil),                   // 91: weir.v1.SeekResponse
-	(*DescribeRequest)(nil),                // 92: weir.v1.DescribeRequest
-	(*DescribeResponse)(nil),               // 93: weir.v1.DescribeResponse
-	(*PartitionStatus)(nil),                // 94: weir.v1.PartitionStatus
-	(*ReplicaStatus)(nil),                  // 95: weir.v1.ReplicaStatus
-	(*SubscriptionStatus)(nil),             // 96: weir.v1.SubscriptionStatus
-	(*GetMetadataRequest)(nil),             // 97: weir.v1.GetMetadataRequest
-	(*GetMetadataResponse)(nil),            // 98: weir.v1.GetMetadataResponse
-	(*ArchiveStatus)(nil),                  // 99: weir.v1.ArchiveStatus
-	(*ArchivePoint)(nil),                   // 100: weir.v1.ArchivePoint
-	(*Broker)(nil),                         // 101: weir.v1.Broker
-	(*Topic)(nil),                          // 102: weir.v1.Topic
-	(*Partition)(nil),                      // 103: weir.v1.Partition
-	(*TopicSpec)(nil),                      // 104: weir.v1.TopicSpec
-	(*Cleanup)(nil),                        // 105: weir.v1.Cleanup
-	(*Subscription)(nil),                   // 106: weir.v1.Subscription
-	(*PolicyEffect)(nil),                   // 107: weir.v1.PolicyEffect
-	(*Queue)(nil),                          // 108: weir.v1.Queue
-	(*EarlierLifetime)(nil),                // 109: weir.v1.EarlierLifetime
-	(*DeadLetterExchange)(nil),             // 110: weir.v1.DeadLetterExchange
-	(*SubscriptionSpec)(nil),               // 111: weir.v1.SubscriptionSpec
-	(*QueueSettings)(nil),                  // 112: weir.v1.QueueSettings
-	(*BacklogQuota)(nil),                   // 113: weir.v1.BacklogQuota
-	(*Push)(nil),                           // 114: weir.v1.Push
-	(*PushHeader)(nil),                     // 115: weir.v1.PushHeader
-	(*Group)(nil),                          // 116: weir.v1.Group
-	(*GroupTopic)(nil),                     // 117: weir.v1.GroupTopic
-	(*GroupOffset)(nil),                    // 118: weir.v1.GroupOffset
-	(*GroupMember)(nil),                    // 119: weir.v1.GroupMember
-	(*GroupAssignment)(nil),                // 120: weir.v1.GroupAssignment
-	(*ListGroupsRequest)(nil),              // 121: weir.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),             // 122: weir.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),           // 123: weir.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),          // 124: weir.v1.DescribeGroupResponse
-	(*ResetGroupRequest)(nil),              // 125: weir.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),             // 126: weir.v1.ResetGroupResponse
-	(*DeleteGroupRequest)(nil),             // 127: weir.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),            // 128: weir.v1.DeleteGroupResponse
-	(*InboxRequest)(nil),                   // 129: weir.v1.InboxRequest
-	(*InboxMessage)(nil),                   // 130: weir.v1.InboxMessage
-	(*ReplyRequest)(nil),                   // 131: weir.v1.ReplyRequest
-	(*ReplyResponse)(nil),                  // 132: weir.v1.ReplyResponse
-	(*ApplyTopicRequest)(nil),              // 133: weir.v1.ApplyTopicRequest
-	(*ApplySubscriptionRequest)(nil),       // 134: weir.v1.ApplySubscriptionRequest
-	(*ChangeTopicRequest)(nil),             // 135: weir.v1.ChangeTopicRequest
-	(*ChangeSubscriptionRequest)(nil),      // 136: weir.v1.ChangeSubscriptionRequest
-	(*SnapshotRequest)(nil),                // 137: weir.v1.SnapshotRequest
-	(*OpenRedriveRequest)(nil),             // 138: weir.v1.OpenRedriveRequest
-	(*OpenRedriveResponse)(nil),            // 139: weir.v1.OpenRedriveResponse
-	(*DeleteRequest)(nil),                  // 140: weir.v1.DeleteRequest
-	(*AddBrokerRequest)(nil),               // 141: weir.v1.AddBrokerRequest
-	(*AddBrokerResponse)(nil),              // 142: weir.v1.AddBrokerResponse
-	(*DrainBrokerRequest)(nil),             // 143: weir.v1.DrainBrokerRequest
-	(*SetBrokerRackRequest)(nil),           // 144: weir.v1.SetBrokerRackRequest
-	(*FinalizeUpgradeRequest)(nil),         // 145: weir.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),        // 146: weir.v1.FinalizeUpgradeResponse
-	(*SetLogLevelRequest)(nil),             // 147: weir.v1.SetLogLevelRequest
-	(*ApplyResponse)(nil),                  // 148: weir.v1.ApplyResponse
-	(*ExchangeSpec)(nil),                   // 149: weir.v1.ExchangeSpec
-	(*Exchange)(nil),                       // 150: weir.v1.Exchange
-	(*Binding)(nil),                        // 151: weir.v1.Binding
-	(*ApplyExchangeRequest)(nil),           // 152: weir.v1.ApplyExchangeRequest
-	(*GetExchangeRequest)(nil),             // 153: weir.v1.GetExchangeRequest
-	(*ListExchangesRequest)(nil),           // 154: weir.v1.ListExchangesRequest
-	(*ListExchangesResponse)(nil),          // 155: weir.v1.ListExchangesResponse
-	(*ListBindingsRequest)(nil),            // 156: weir.v1.ListBindingsRequest
-	(*ListBindingsResponse)(nil),           // 157: weir.v1.ListBindingsResponse
-	(*BindingStatus)(nil),                  // 158: weir.v1.BindingStatus
-	(*DeclareDefinitionsRequest)(nil),      // 159: weir.v1.DeclareDefinitionsRequest
-	(*ExchangeDefinition)(nil),             // 160: weir.v1.ExchangeDefinition
-	(*QueueDefinition)(nil),                // 161: weir.v1.QueueDefinition
-	(*QueuePolicy)(nil),                    // 162: weir.v1.QueuePolicy
-	(*QueuePolicySpec)(nil),                // 163: weir.v1.QueuePolicySpec
-	(*ApplyQueuePolicyRequest)(nil),        // 164: weir.v1.ApplyQueuePolicyRequest
-	(*GetQueuePolicyRequest)(nil),          // 165: weir.v1.GetQueuePolicyRequest
-	(*ListQueuePoliciesRequest)(nil),       // 166: weir.v1.ListQueuePoliciesRequest
-	(*ListQueuePoliciesResponse)(nil),      // 167: weir.v1.ListQueuePoliciesResponse
-	(*ArchiveRequest)(nil),                 // 168: weir.v1.ArchiveRequest
-	(*ArchiveResponse)(nil),                // 169: weir.v1.ArchiveResponse
-	(*SurveyRequest)(nil),                  // 170: weir.v1.SurveyRequest
-	(*SurveyResponse)(nil),                 // 171: weir.v1.SurveyResponse
-	(*ForwardedSession)(nil),               // 172: weir.v1.ForwardedSession
-	(*PassReplyRequest)(nil),               // 173: weir.v1.PassReplyRequest
-	(*CommittedRequest)(nil),               // 174: weir.v1.CommittedRequest
-	(*CommittedResponse)(nil),              // 175: weir.v1.CommittedResponse
-	(*CommittedGroup)(nil),                 // 176: weir.v1.CommittedGroup
-	(*ReportDemandRequest)(nil),            // 177: weir.v1.ReportDemandRequest
-	(*QuotaDemand)(nil),                    // 178: weir.v1.QuotaDemand
-	(*ReportDemandResponse)(nil),           // 179: weir.v1.ReportDemandResponse
-	(*PositionedRequest)(nil),              // 180: weir.v1.PositionedRequest
-	(*PositionedResponse)(nil),             // 181: weir.v1.PositionedResponse
-	(*AwaitVersionRequest)(nil),            // 182: weir.v1.AwaitVersionRequest
-	(*AwaitVersionResponse)(nil),           // 183: weir.v1.AwaitVersionResponse
-	(*GroupPositionsRequest)(nil),          // 184: weir.v1.GroupPositionsRequest
-	(*GroupPositionsResponse)(nil),         // 185: weir.v1.GroupPositionsResponse
-	(*GroupPositions)(nil),                 // 186: weir.v1.GroupPositions
-	(*TransactRequest)(nil),                // 187: weir.v1.TransactRequest
-	(*TransactResponse)(nil),               // 188: weir.v1.TransactResponse
-	(*ForwardRequest)(nil),                 // 189: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 190: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 191: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 192: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 193: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 194: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 195: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 196: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 197: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 198: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 199: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 200: weir.v1.PeerFrame
-	(*PacedPulse)(nil),                     // 201: weir.v1.PacedPulse
-	(*CleanedReplica)(nil),                 // 202: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 203: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 204: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 205: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 206: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 207: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 208: weir.v1.LeaderAnnouncement
-	(*LeaderList)(nil),                     // 209: weir.v1.LeaderList
-	(*DamagedReplica)(nil),                 // 210: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 211: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 212: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 213: weir.v1.PeerDone
-	nil,                                    // 214: weir.v1.Queue.ArgumentsEntry
-	nil,                                    // 215: weir.v1.QueueDefinition.ArgumentsEntry
-	nil,                                    // 216: weir.v1.QueuePolicySpec.DefinitionEntry
-	nil,                                    // 217: weir.v1.GroupPositions.OffsetsEntry
+	(ArchiveRole)(0),                       // 2: weir.v1.ArchiveRole
+	(CleanupPolicy)(0),                     // 3: weir.v1.CleanupPolicy
+	(SubscriptionMode)(0),                  // 4: weir.v1.SubscriptionMode
+	(ExchangeType)(0),                      // 5: weir.v1.ExchangeType
+	(DiskState)(0),                         // 6: weir.v1.DiskState
+	(*Message)(nil),                        // 7: weir.v1.Message
+	(*Header)(nil),                         // 8: weir.v1.Header
+	(*PublishRequest)(nil),                 // 9: weir.v1.PublishRequest
+	(*MessageNumber)(nil),                  // 10: weir.v1.MessageNumber
+	(*PublishMessagesRequest)(nil),         // 11: weir.v1.PublishMessagesRequest
+	(*PublishOpen)(nil),                    // 12: weir.v1.PublishOpen
+	(*PublishRoute)(nil),                   // 13: weir.v1.PublishRoute
+	(*PublishMessagesResponse)(nil),        // 14: weir.v1.PublishMessagesResponse
+	(*FailedMessages)(nil),                 // 15: weir.v1.FailedMessages
+	(*ProducerStamp)(nil),                  // 16: weir.v1.ProducerStamp
+	(*PublishResponse)(nil),                // 17: weir.v1.PublishResponse
+	(*MessagePosition)(nil),                // 18: weir.v1.MessagePosition
+	(*PublishToExchangeRequest)(nil),       // 19: weir.v1.PublishToExchangeRequest
+	(*PublishToExchangeResponse)(nil),      // 20: weir.v1.PublishToExchangeResponse
+	(*CancelScheduledRequest)(nil),         // 21: weir.v1.CancelScheduledRequest
+	(*CancelScheduledResponse)(nil),        // 22: weir.v1.CancelScheduledResponse
+	(*PublishBatch)(nil),                   // 23: weir.v1.PublishBatch
+	(*PublishAck)(nil),                     // 24: weir.v1.PublishAck
+	(*Error)(nil),                          // 25: weir.v1.Error
+	(*AllocateProducerIdsRequest)(nil),     // 26: weir.v1.AllocateProducerIdsRequest
+	(*AllocateProducerIdsResponse)(nil),    // 27: weir.v1.AllocateProducerIdsResponse
+	(*ReadRequest)(nil),                    // 28: weir.v1.ReadRequest
+	(*ReadResponse)(nil),                   // 29: weir.v1.ReadResponse
+	(*ListPendingRequest)(nil),             // 30: weir.v1.ListPendingRequest
+	(*ListPendingResponse)(nil),            // 31: weir.v1.ListPendingResponse
+	(*DeleteRecordsRequest)(nil),           // 32: weir.v1.DeleteRecordsRequest
+	(*DeleteRecordsResponse)(nil),          // 33: weir.v1.DeleteRecordsResponse
+	(*FetchRequest)(nil),                   // 34: weir.v1.FetchRequest
+	(*FetchResponse)(nil),                  // 35: weir.v1.FetchResponse
+	(*Batch)(nil),                          // 36: weir.v1.Batch
+	(*ListOffsetsRequest)(nil),             // 37: weir.v1.ListOffsetsRequest
+	(*ListOffsetsResponse)(nil),            // 38: weir.v1.ListOffsetsResponse
+	(*GetLatestRequest)(nil),               // 39: weir.v1.GetLatestRequest
+	(*GetLatestResponse)(nil),              // 40: weir.v1.GetLatestResponse
+	(*ListConsumersRequest)(nil),           // 41: weir.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),          // 42: weir.v1.ListConsumersResponse
+	(*ConsumerStatus)(nil),                 // 43: weir.v1.ConsumerStatus
+	(*MessageRequest)(nil),                 // 44: weir.v1.MessageRequest
+	(*DescribeMessageResponse)(nil),        // 45: weir.v1.DescribeMessageResponse
+	(*SkipRequest)(nil),                    // 46: weir.v1.SkipRequest
+	(*SkipResponse)(nil),                   // 47: weir.v1.SkipResponse
+	(*ListConnectionsRequest)(nil),         // 48: weir.v1.ListConnectionsRequest
+	(*ListConnectionsResponse)(nil),        // 49: weir.v1.ListConnectionsResponse
+	(*ClientConnection)(nil),               // 50: weir.v1.ClientConnection
+	(*PullMessagesRequest)(nil),            // 51: weir.v1.PullMessagesRequest
+	(*PullMessagesResponse)(nil),           // 52: weir.v1.PullMessagesResponse
+	(*ReceivedMessage)(nil),                // 53: weir.v1.ReceivedMessage
+	(*ReceiveRequest)(nil),                 // 54: weir.v1.ReceiveRequest
+	(*ReceiveResponse)(nil),                // 55: weir.v1.ReceiveResponse
+	(*DeliveryTerms)(nil),                  // 56: weir.v1.DeliveryTerms
+	(*AcknowledgeIdsRequest)(nil),          // 57: weir.v1.AcknowledgeIdsRequest
+	(*NackIdsRequest)(nil),                 // 58: weir.v1.NackIdsRequest
+	(*ExtendIdsRequest)(nil),               // 59: weir.v1.ExtendIdsRequest
+	(*SettleIdsResponse)(nil),              // 60: weir.v1.SettleIdsResponse
+	(*FailedAckId)(nil),                    // 61: weir.v1.FailedAckId
+	(*AcknowledgeRequest)(nil),             // 62: weir.v1.AcknowledgeRequest
+	(*AcknowledgeWithPublishRequest)(nil),  // 63: weir.v1.AcknowledgeWithPublishRequest
+	(*AcknowledgeWithPublishResponse)(nil), // 64: weir.v1.AcknowledgeWithPublishResponse
+	(*AcknowledgeResponse)(nil),            // 65: weir.v1.AcknowledgeResponse
+	(*NackRequest)(nil),                    // 66: weir.v1.NackRequest
+	(*NackResponse)(nil),                   // 67: weir.v1.NackResponse
+	(*ExtendDeadlineRequest)(nil),          // 68: weir.v1.ExtendDeadlineRequest
+	(*ExtendDeadlineResponse)(nil),         // 69: weir.v1.ExtendDeadlineResponse
+	(*SettleRequest)(nil),                  // 70: weir.v1.SettleRequest
+	(*SettledLease)(nil),                   // 71: weir.v1.SettledLease
+	(*Redelivery)(nil),                     // 72: weir.v1.Redelivery
+	(*SettleResponse)(nil),                 // 73: weir.v1.SettleResponse
+	(*RefusedLease)(nil),                   // 74: weir.v1.RefusedLease
+	(*Nacked)(nil),                         // 75: weir.v1.Nacked
+	(*Extension)(nil),                      // 76: weir.v1.Extension
+	(*PullRequest)(nil),                    // 77: weir.v1.PullRequest
+	(*Outstanding)(nil),                    // 78: weir.v1.Outstanding
+	(*LeaseDuration)(nil),                  // 79: weir.v1.LeaseDuration
+	(*WhileAttached)(nil),                  // 80: weir.v1.WhileAttached
+	(*PullOpen)(nil),                       // 81: weir.v1.PullOpen
+	(*OffsetRange)(nil),                    // 82: weir.v1.OffsetRange
+	(*PullResponse)(nil),                   // 83: weir.v1.PullResponse
+	(*PullQuestion)(nil),                   // 84: weir.v1.PullQuestion
+	(*PullAnswer)(nil),                     // 85: weir.v1.PullAnswer
+	(*LeaseReport)(nil),                    // 86: weir.v1.LeaseReport
+	(*PassedOver)(nil),                     // 87: weir.v1.PassedOver
+	(*Redelivered)(nil),                    // 88: weir.v1.Redelivered
+	(*GetPositionRequest)(nil),             // 89: weir.v1.GetPositionRequest
+	(*GetPositionResponse)(nil),            // 90: weir.v1.GetPositionResponse
+	(*SeekRequest)(nil),                    // 91: weir.v1.SeekRequest
+	(*SeekResponse)(nil),                   // 92: weir.v1.SeekResponse
+	(*DescribeRequest)(nil),                // 93: weir.v1.DescribeRequest
+	(*DescribeResponse)(nil),               // 94: weir.v1.DescribeResponse
+	(*PartitionStatus)(nil),                // 95: weir.v1.PartitionStatus
+	(*ReplicaStatus)(nil),                  // 96: weir.v1.ReplicaStatus
+	(*SubscriptionStatus)(nil),             // 97: weir.v1.SubscriptionStatus
+	(*GetMetadataRequest)(nil),             // 98: weir.v1.GetMetadataRequest
+	(*GetMetadataResponse)(nil),            // 99: weir.v1.GetMetadataResponse
+	(*ArchiveStatus)(nil),                  // 100: weir.v1.ArchiveStatus
+	(*ArchivePoint)(nil),                   // 101: weir.v1.ArchivePoint
+	(*Broker)(nil),                         // 102: weir.v1.Broker
+	(*Topic)(nil),                          // 103: weir.v1.Topic
+	(*Partition)(nil),                      // 104: weir.v1.Partition
+	(*TopicSpec)(nil),                      // 105: weir.v1.TopicSpec
+	(*Cleanup)(nil),                        // 106: weir.v1.Cleanup
+	(*Subscription)(nil),                   // 107: weir.v1.Subscription
+	(*PolicyEffect)(nil),                   // 108: weir.v1.PolicyEffect
+	(*Queue)(nil),                          // 109: weir.v1.Queue
+	(*EarlierLifetime)(nil),                // 110: weir.v1.EarlierLifetime
+	(*DeadLetterExchange)(nil),             // 111: weir.v1.DeadLetterExchange
+	(*SubscriptionSpec)(nil),               // 112: weir.v1.SubscriptionSpec
+	(*QueueSettings)(nil),                  // 113: weir.v1.QueueSettings
+	(*BacklogQuota)(nil),                   // 114: weir.v1.BacklogQuota
+	(*Push)(nil),                           // 115: weir.v1.Push
+	(*PushHeader)(nil),                     // 116: weir.v1.PushHeader
+	(*Group)(nil),                          // 117: weir.v1.Group
+	(*GroupTopic)(nil),                     // 118: weir.v1.GroupTopic
+	(*GroupOffset)(nil),                    // 119: weir.v1.GroupOffset
+	(*GroupMember)(nil),                    // 120: weir.v1.GroupMember
+	(*GroupAssignment)(nil),                // 121: weir.v1.GroupAssignment
+	(*ListGroupsRequest)(nil),              // 122: weir.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),             // 123: weir.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),           // 124: weir.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),          // 125: weir.v1.DescribeGroupResponse
+	(*ResetGroupRequest)(nil),              // 126: weir.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),             // 127: weir.v1.ResetGroupResponse
+	(*DeleteGroupRequest)(nil),             // 128: weir.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),            // 129: weir.v1.DeleteGroupResponse
+	(*InboxRequest)(nil),                   // 130: weir.v1.InboxRequest
+	(*InboxMessage)(nil),                   // 131: weir.v1.InboxMessage
+	(*ReplyRequest)(nil),                   // 132: weir.v1.ReplyRequest
+	(*ReplyResponse)(nil),                  // 133: weir.v1.ReplyResponse
+	(*ApplyTopicRequest)(nil),              // 134: weir.v1.ApplyTopicRequest
+	(*ApplySubscriptionRequest)(nil),       // 135: weir.v1.ApplySubscriptionRequest
+	(*ChangeTopicRequest)(nil),             // 136: weir.v1.ChangeTopicRequest
+	(*ChangeSubscriptionRequest)(nil),      // 137: weir.v1.ChangeSubscriptionRequest
+	(*SnapshotRequest)(nil),                // 138: weir.v1.SnapshotRequest
+	(*OpenRedriveRequest)(nil),             // 139: weir.v1.OpenRedriveRequest
+	(*OpenRedriveResponse)(nil),            // 140: weir.v1.OpenRedriveResponse
+	(*DeleteRequest)(nil),                  // 141: weir.v1.DeleteRequest
+	(*AddBrokerRequest)(nil),               // 142: weir.v1.AddBrokerRequest
+	(*AddBrokerResponse)(nil),              // 143: weir.v1.AddBrokerResponse
+	(*DrainBrokerRequest)(nil),             // 144: weir.v1.DrainBrokerRequest
+	(*SetBrokerRackRequest)(nil),           // 145: weir.v1.SetBrokerRackRequest
+	(*FinalizeUpgradeRequest)(nil),         // 146: weir.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),        // 147: weir.v1.FinalizeUpgradeResponse
+	(*SetLogLevelRequest)(nil),             // 148: weir.v1.SetLogLevelRequest
+	(*ApplyResponse)(nil),                  // 149: weir.v1.ApplyResponse
+	(*ExchangeSpec)(nil),                   // 150: weir.v1.ExchangeSpec
+	(*Exchange)(nil),                       // 151: weir.v1.Exchange
+	(*Binding)(nil),                        // 152: weir.v1.Binding
+	(*ApplyExchangeRequest)(nil),           // 153: weir.v1.ApplyExchangeRequest
+	(*GetExchangeRequest)(nil),             // 154: weir.v1.GetExchangeRequest
+	(*ListExchangesRequest)(nil),           // 155: weir.v1.ListExchangesRequest
+	(*ListExchangesResponse)(nil),          // 156: weir.v1.ListExchangesResponse
+	(*ListBindingsRequest)(nil),            // 157: weir.v1.ListBindingsRequest
+	(*ListBindingsResponse)(nil),           // 158: weir.v1.ListBindingsResponse
+	(*BindingStatus)(nil),                  // 159: weir.v1.BindingStatus
+	(*DeclareDefinitionsRequest)(nil),      // 160: weir.v1.DeclareDefinitionsRequest
+	(*ExchangeDefinition)(nil),             // 161: weir.v1.ExchangeDefinition
+	(*QueueDefinition)(nil),                // 162: weir.v1.QueueDefinition
+	(*QueuePolicy)(nil),                    // 163: weir.v1.QueuePolicy
+	(*QueuePolicySpec)(nil),                // 164: weir.v1.QueuePolicySpec
+	(*ApplyQueuePolicyRequest)(nil),        // 165: weir.v1.ApplyQueuePolicyRequest
+	(*GetQueuePolicyRequest)(nil),          // 166: weir.v1.GetQueuePolicyRequest
+	(*ListQueuePoliciesRequest)(nil),       // 167: weir.v1.ListQueuePoliciesRequest
+	(*ListQueuePoliciesResponse)(nil),      // 168: weir.v1.ListQueuePoliciesResponse
+	(*ArchiveRequest)(nil),                 // 169: weir.v1.ArchiveRequest
+	(*ArchiveResponse)(nil),                // 170: weir.v1.ArchiveResponse
+	(*SurveyRequest)(nil),                  // 171: weir.v1.SurveyRequest
+	(*SurveyResponse)(nil),                 // 172: weir.v1.SurveyResponse
+	(*ForwardedSession)(nil),               // 173: weir.v1.ForwardedSession
+	(*PassReplyRequest)(nil),               // 174: weir.v1.PassReplyRequest
+	(*CommittedRequest)(nil),               // 175: weir.v1.CommittedRequest
+	(*CommittedResponse)(nil),              // 176: weir.v1.CommittedResponse
+	(*CommittedGroup)(nil),                 // 177: weir.v1.CommittedGroup
+	(*ReportDemandRequest)(nil),            // 178: weir.v1.ReportDemandRequest
+	(*QuotaDemand)(nil),                    // 179: weir.v1.QuotaDemand
+	(*ReportDemandResponse)(nil),           // 180: weir.v1.ReportDemandResponse
+	(*PositionedRequest)(nil),              // 181: weir.v1.PositionedRequest
+	(*PositionedResponse)(nil),             // 182: weir.v1.PositionedResponse
+	(*AwaitVersionRequest)(nil),            // 183: weir.v1.AwaitVersionRequest
+	(*AwaitVersionResponse)(nil),           // 184: weir.v1.AwaitVersionResponse
+	(*GroupPositionsRequest)(nil),          // 185: weir.v1.GroupPositionsRequest
+	(*GroupPositionsResponse)(nil),         // 186: weir.v1.GroupPositionsResponse
+	(*GroupPositions)(nil),                 // 187: weir.v1.GroupPositions
+	(*TransactRequest)(nil),                // 188: weir.v1.TransactRequest
+	(*TransactResponse)(nil),               // 189: weir.v1.TransactResponse
+	(*ForwardRequest)(nil),                 // 190: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 191: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 192: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 193: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 194: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 195: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 196: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 197: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 198: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 199: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 200: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 201: weir.v1.PeerFrame
+	(*PacedPulse)(nil),                     // 202: weir.v1.PacedPulse
+	(*CleanedReplica)(nil),                 // 203: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 204: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 205: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 206: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 207: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 208: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 209: weir.v1.LeaderAnnouncement
+	(*LeaderList)(nil),                     // 210: weir.v1.LeaderList
+	(*DamagedReplica)(nil),                 // 211: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 212: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 213: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 214: weir.v1.PeerDone
+	nil,                                    // 215: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 216: weir.v1.QueueDefinition.ArgumentsEntry
+	nil,                                    // 217: weir.v1.QueuePolicySpec.DefinitionEntry
+	nil,                                    // 218: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
-	7,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
-	6,   // 1: weir.v1.PublishRequest.messages:type_name -> weir.v1.Message
-	15,  // 2: weir.v1.PublishRequest.producer:type_name -> weir.v1.ProducerStamp
-	9,   // 3: weir.v1.PublishRequest.number:type_name -> weir.v1.MessageNumber
-	11,  // 4: weir.v1.PublishMessagesRequest.open:type_name -> weir.v1.PublishOpen
-	12,  // 5: weir.v1.PublishMessagesRequest.route:type_name -> weir.v1.PublishRoute
-	6,   // 6: weir.v1.PublishMessagesRequest.messages:type_name -> weir.v1.Message
-	12,  // 7: weir.v1.PublishMessagesResponse.route:type_name -> weir.v1.PublishRoute
-	14,  // 8: weir.v1.PublishMessagesResponse.failures:type_name -> weir.v1.FailedMessages
-	24,  // 9: weir.v1.FailedMessages.error:type_name -> weir.v1.Error
-	17,  // 10: weir.v1.PublishResponse.positions:type_name -> weir.v1.MessagePosition
-	6,   // 11: weir.v1.PublishToExchangeRequest.message:type_name -> weir.v1.Message
-	24,  // 12: weir.v1.PublishAck.error:type_name -> weir.v1.Error
-	52,  // 13: weir.v1.ReadResponse.messages:type_name -> weir.v1.ReceivedMessage
-	81,  // 14: weir.v1.ListPendingResponse.ranges:type_name -> weir.v1.OffsetRange
-	35,  // 15: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
-	6,   // 16: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
-	42,  // 17: weir.v1.ListConsumersResponse.consumers:type_name -> weir.v1.ConsumerStatus
-	49,  // 18: weir.v1.ConsumerStatus.connection:type_name -> weir.v1.ClientConnection
+	8,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
+	7,   // 1: weir.v1.PublishRequest.messages:type_name -> weir.v1.Message
+	16,  // 2: weir.v1.PublishRequest.producer:type_name -> weir.v1.ProducerStamp
+	10,  // 3: weir.v1.PublishRequest.number:type_name -> weir.v1.MessageNumber
+	12,  // 4: weir.v1.PublishMessagesRequest.open:type_name -> weir.v1.PublishOpen
+	13,  // 5: weir.v1.PublishMessagesRequest.route:type_name -> weir.v1.PublishRoute
+	7,   // 6: weir.v1.PublishMessagesRequest.messages:type_name -> weir.v1.Message
+	13,  // 7: weir.v1.PublishMessagesResponse.route:type_name -> weir.v1.PublishRoute
+	15,  // 8: weir.v1.PublishMessagesResponse.failures:type_name -> weir.v1.FailedMessages
+	25,  // 9: weir.v1.FailedMessages.error:type_name -> weir.v1.Error
+	18,  // 10: weir.v1.PublishResponse.positions:type_name -> weir.v1.MessagePosition
+	7,   // 11: weir.v1.PublishToExchangeRequest.message:type_name -> weir.v1.Message
+	25,  // 12: weir.v1.PublishAck.error:type_name -> weir.v1.Error
+	53,  // 13: weir.v1.ReadResponse.messages:type_name -> weir.v1.ReceivedMessage
+	82,  // 14: weir.v1.ListPendingResponse.ranges:type_name -> weir.v1.OffsetRange
+	36,  // 15: weir.v1.FetchResponse.batches:type_name -> weir.v1.Batch
+	7,   // 16: weir.v1.GetLatestResponse.message:type_name -> weir.v1.Message
+	43,  // 17: weir.v1.ListConsumersResponse.consumers:type_name -> weir.v1.ConsumerStatus
+	50,  // 18: weir.v1.ConsumerStatus.connection:type_name -> weir.v1.ClientConnection
 	0,   // 19: weir.v1.DescribeMessageResponse.state:type_name -> weir.v1.MessageState
-	42,  // 20: weir.v1.DescribeMessageResponse.holder:type_name -> weir.v1.ConsumerStatus
-	49,  // 21: weir.v1.ListConnectionsResponse.connections:type_name -> weir.v1.ClientConnection
-	52,  // 22: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
-	6,   // 23: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
-	52,  // 24: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
-	55,  // 25: weir.v1.ReceiveResponse.terms:type_name -> weir.v1.DeliveryTerms
-	3,   // 26: weir.v1.DeliveryTerms.mode:type_name -> weir.v1.SubscriptionMode
-	60,  // 27: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
-	24,  // 28: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
-	81,  // 29: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
-	6,   // 30: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
-	74,  // 31: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
-	75,  // 32: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
-	70,  // 33: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
-	71,  // 34: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
-	73,  // 35: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
-	24,  // 36: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
-	80,  // 37: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
-	81,  // 38: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
-	74,  // 39: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
-	75,  // 40: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
-	81,  // 41: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
-	77,  // 42: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
-	78,  // 43: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
-	81,  // 44: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
-	81,  // 45: weir.v1.PullRequest.reclaims:type_name -> weir.v1.OffsetRange
-	83,  // 46: weir.v1.PullRequest.question:type_name -> weir.v1.PullQuestion
-	79,  // 47: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
-	35,  // 48: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
-	52,  // 49: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
-	87,  // 50: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
-	86,  // 51: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
-	85,  // 52: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
-	84,  // 53: weir.v1.PullResponse.answer:type_name -> weir.v1.PullAnswer
-	81,  // 54: weir.v1.PullAnswer.pending:type_name -> weir.v1.OffsetRange
-	81,  // 55: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
-	94,  // 56: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
-	95,  // 57: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
-	96,  // 58: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
-	101, // 59: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
-	102, // 60: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
-	106, // 61: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
-	103, // 62: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
-	99,  // 63: weir.v1.GetMetadataResponse.archive:type_name -> weir.v1.ArchiveStatus
+	43,  // 20: weir.v1.DescribeMessageResponse.holder:type_name -> weir.v1.ConsumerStatus
+	50,  // 21: weir.v1.ListConnectionsResponse.connections:type_name -> weir.v1.ClientConnection
+	53,  // 22: weir.v1.PullMessagesResponse.messages:type_name -> weir.v1.ReceivedMessage
+	7,   // 23: weir.v1.ReceivedMessage.message:type_name -> weir.v1.Message
+	53,  // 24: weir.v1.ReceiveResponse.messages:type_name -> weir.v1.ReceivedMessage
+	56,  // 25: weir.v1.ReceiveResponse.terms:type_name -> weir.v1.DeliveryTerms
+	4,   // 26: weir.v1.DeliveryTerms.mode:type_name -> weir.v1.SubscriptionMode
+	61,  // 27: weir.v1.SettleIdsResponse.failures:type_name -> weir.v1.FailedAckId
+	25,  // 28: weir.v1.FailedAckId.error:type_name -> weir.v1.Error
+	82,  // 29: weir.v1.AcknowledgeRequest.offsets:type_name -> weir.v1.OffsetRange
+	7,   // 30: weir.v1.AcknowledgeWithPublishRequest.messages:type_name -> weir.v1.Message
+	75,  // 31: weir.v1.NackRequest.offsets:type_name -> weir.v1.Nacked
+	76,  // 32: weir.v1.ExtendDeadlineRequest.offsets:type_name -> weir.v1.Extension
+	71,  // 33: weir.v1.SettleRequest.leases:type_name -> weir.v1.SettledLease
+	72,  // 34: weir.v1.SettledLease.nack:type_name -> weir.v1.Redelivery
+	74,  // 35: weir.v1.SettleResponse.refused:type_name -> weir.v1.RefusedLease
+	25,  // 36: weir.v1.RefusedLease.error:type_name -> weir.v1.Error
+	81,  // 37: weir.v1.PullRequest.open:type_name -> weir.v1.PullOpen
+	82,  // 38: weir.v1.PullRequest.acks:type_name -> weir.v1.OffsetRange
+	75,  // 39: weir.v1.PullRequest.nacks:type_name -> weir.v1.Nacked
+	76,  // 40: weir.v1.PullRequest.extensions:type_name -> weir.v1.Extension
+	82,  // 41: weir.v1.PullRequest.unreadable:type_name -> weir.v1.OffsetRange
+	78,  // 42: weir.v1.PullRequest.outstanding:type_name -> weir.v1.Outstanding
+	79,  // 43: weir.v1.PullRequest.lease:type_name -> weir.v1.LeaseDuration
+	82,  // 44: weir.v1.PullRequest.started:type_name -> weir.v1.OffsetRange
+	82,  // 45: weir.v1.PullRequest.reclaims:type_name -> weir.v1.OffsetRange
+	84,  // 46: weir.v1.PullRequest.question:type_name -> weir.v1.PullQuestion
+	80,  // 47: weir.v1.LeaseDuration.while_attached:type_name -> weir.v1.WhileAttached
+	36,  // 48: weir.v1.PullResponse.batches:type_name -> weir.v1.Batch
+	53,  // 49: weir.v1.PullResponse.messages:type_name -> weir.v1.ReceivedMessage
+	88,  // 50: weir.v1.PullResponse.redelivered:type_name -> weir.v1.Redelivered
+	87,  // 51: weir.v1.PullResponse.passed_over:type_name -> weir.v1.PassedOver
+	86,  // 52: weir.v1.PullResponse.report:type_name -> weir.v1.LeaseReport
+	85,  // 53: weir.v1.PullResponse.answer:type_name -> weir.v1.PullAnswer
+	82,  // 54: weir.v1.PullAnswer.pending:type_name -> weir.v1.OffsetRange
+	82,  // 55: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
+	95,  // 56: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
+	96,  // 57: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
+	97,  // 58: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
+	102, // 59: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
+	103, // 60: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
+	107, // 61: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
+	104, // 62: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
+	100, // 63: weir.v1.GetMetadataResponse.archive:type_name -> weir.v1.ArchiveStatus
 	1,   // 64: weir.v1.ArchiveStatus.state:type_name -> weir.v1.ArchiveState
-	100, // 65: weir.v1.ArchiveStatus.newest:type_name -> weir.v1.ArchivePoint
-	100, // 66: weir.v1.ArchiveStatus.newest_exact:type_name -> weir.v1.ArchivePoint
-	104, // 67: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
-	103, // 68: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
-	105, // 69: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
-	2,   // 70: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
-	111, // 71: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
-	108, // 72: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
-	107, // 73: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
-	111, // 74: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
-	108, // 75: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
-	214, // 76: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
-	110, // 77: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	109, // 78: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
-	3,   // 79: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
-	114, // 80: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
-	113, // 81: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
-	112, // 82: weir.v1.SubscriptionSpec.queue:type_name -> weir.v1.QueueSettings
-	110, // 83: weir.v1.QueueSettings.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	115, // 84: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
-	117, // 85: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
-	118, // 86: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
-	120, // 87: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
-	116, // 88: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
-	116, // 89: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
-	119, // 90: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
-	117, // 91: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
-	6,   // 92: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
-	6,   // 93: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
-	104, // 94: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	111, // 95: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	104, // 96: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	104, // 97: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
-	111, // 98: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	111, // 99: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
-	4,   // 100: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
-	149, // 101: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
-	7,   // 102: weir.v1.Binding.arguments:type_name -> weir.v1.Header
-	149, // 103: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
-	151, // 104: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
-	150, // 105: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
-	151, // 106: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
-	158, // 107: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
-	151, // 108: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
-	160, // 109: weir.v1.DeclareDefinitionsRequest.exchanges:type_name -> weir.v1.ExchangeDefinition
-	161, // 110: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
-	151, // 111: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
-	149, // 112: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
-	215, // 113: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
-	163, // 114: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
-	216, // 115: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
-	162, // 116: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
-	162, // 117: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
-	162, // 118: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
-	207, // 119: weir.v1.ArchiveRequest.hello:type_name -> weir.v1.PeerHello
-	207, // 120: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
-	207, // 121: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	207, // 122: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	6,   // 123: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	207, // 124: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	176, // 125: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	207, // 126: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	178, // 127: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	207, // 128: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	207, // 129: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
-	207, // 130: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	186, // 131: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	217, // 132: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	207, // 133: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	207, // 134: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	193, // 135: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	207, // 136: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	207, // 137: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	207, // 138: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	211, // 139: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	208, // 140: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	5,   // 141: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	206, // 142: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	203, // 143: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	204, // 144: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	205, // 145: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	210, // 146: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	202, // 147: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	209, // 148: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
-	201, // 149: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
-	203, // 150: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
-	208, // 151: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
-	212, // 152: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	8,   // 153: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	22,  // 154: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	10,  // 155: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
-	18,  // 156: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
-	20,  // 157: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	25,  // 158: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	33,  // 159: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	33,  // 160: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	27,  // 161: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
-	36,  // 162: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	38,  // 163: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	29,  // 164: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	31,  // 165: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	76,  // 166: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	50,  // 167: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	53,  // 168: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	56,  // 169: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	57,  // 170: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	58,  // 171: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	61,  // 172: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	65,  // 173: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	62,  // 174: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	67,  // 175: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	69,  // 176: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	90,  // 177: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	88,  // 178: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	40,  // 179: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
-	43,  // 180: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
-	45,  // 181: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
-	43,  // 182: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
-	47,  // 183: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
-	97,  // 184: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	92,  // 185: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	121, // 186: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	123, // 187: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	125, // 188: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	127, // 189: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	129, // 190: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	131, // 191: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	133, // 192: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	135, // 193: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	140, // 194: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	134, // 195: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	136, // 196: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	140, // 197: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	137, // 198: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	137, // 199: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	138, // 200: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	141, // 201: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	143, // 202: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	144, // 203: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	145, // 204: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	147, // 205: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	152, // 206: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	140, // 207: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	151, // 208: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	151, // 209: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	153, // 210: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	154, // 211: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	156, // 212: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	159, // 213: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
-	164, // 214: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
-	140, // 215: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
-	165, // 216: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
-	166, // 217: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
-	191, // 218: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	194, // 219: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	194, // 220: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	196, // 221: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	198, // 222: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	200, // 223: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	189, // 224: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	173, // 225: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	174, // 226: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	180, // 227: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	184, // 228: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	177, // 229: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	187, // 230: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	182, // 231: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	170, // 232: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
-	168, // 233: weir.v1.Peer.Archive:input_type -> weir.v1.ArchiveRequest
-	16,  // 234: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	23,  // 235: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	13,  // 236: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
-	19,  // 237: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
-	21,  // 238: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	26,  // 239: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	34,  // 240: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	34,  // 241: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	28,  // 242: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
-	37,  // 243: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	39,  // 244: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	30,  // 245: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	32,  // 246: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	82,  // 247: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	51,  // 248: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	54,  // 249: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	59,  // 250: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	59,  // 251: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	59,  // 252: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	64,  // 253: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	66,  // 254: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	63,  // 255: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	68,  // 256: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	72,  // 257: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	91,  // 258: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	89,  // 259: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	41,  // 260: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
-	44,  // 261: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
-	46,  // 262: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
-	63,  // 263: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	48,  // 264: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
-	98,  // 265: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	93,  // 266: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	122, // 267: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	124, // 268: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	126, // 269: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	128, // 270: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	130, // 271: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	132, // 272: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	148, // 273: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	148, // 274: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	148, // 275: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	148, // 276: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	148, // 277: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	148, // 278: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	148, // 279: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	148, // 280: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	139, // 281: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	142, // 282: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	148, // 283: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	148, // 284: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	146, // 285: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	148, // 286: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	148, // 287: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	148, // 288: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	148, // 289: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	148, // 290: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	150, // 291: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	155, // 292: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	157, // 293: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	148, // 294: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
-	148, // 295: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
-	148, // 296: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
-	162, // 297: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
-	167, // 298: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
-	192, // 299: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	195, // 300: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	195, // 301: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	197, // 302: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	199, // 303: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	213, // 304: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	190, // 305: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	132, // 306: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	175, // 307: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	181, // 308: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	185, // 309: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	179, // 310: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	188, // 311: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	183, // 312: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	171, // 313: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
-	169, // 314: weir.v1.Peer.Archive:output_type -> weir.v1.ArchiveResponse
-	234, // [234:315] is the sub-list for method output_type
-	153, // [153:234] is the sub-list for method input_type
-	153, // [153:153] is the sub-list for extension type_name
-	153, // [153:153] is the sub-list for extension extendee
-	0,   // [0:153] is the sub-list for field type_name
+	101, // 65: weir.v1.ArchiveStatus.newest:type_name -> weir.v1.ArchivePoint
+	101, // 66: weir.v1.ArchiveStatus.newest_exact:type_name -> weir.v1.ArchivePoint
+	2,   // 67: weir.v1.ArchiveStatus.role:type_name -> weir.v1.ArchiveRole
+	105, // 68: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
+	104, // 69: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
+	106, // 70: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
+	3,   // 71: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
+	112, // 72: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
+	109, // 73: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
+	108, // 74: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
+	112, // 75: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
+	109, // 76: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
+	215, // 77: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	111, // 78: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	110, // 79: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
+	4,   // 80: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
+	115, // 81: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
+	114, // 82: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
+	113, // 83: weir.v1.SubscriptionSpec.queue:type_name -> weir.v1.QueueSettings
+	111, // 84: weir.v1.QueueSettings.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	116, // 85: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
+	118, // 86: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
+	119, // 87: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
+	121, // 88: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
+	117, // 89: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
+	117, // 90: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
+	120, // 91: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
+	118, // 92: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
+	7,   // 93: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
+	7,   // 94: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
+	105, // 95: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	112, // 96: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	105, // 97: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	105, // 98: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
+	112, // 99: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	112, // 100: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
+	5,   // 101: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
+	150, // 102: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
+	8,   // 103: weir.v1.Binding.arguments:type_name -> weir.v1.Header
+	150, // 104: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
+	152, // 105: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
+	151, // 106: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
+	152, // 107: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
+	159, // 108: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
+	152, // 109: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
+	161, // 110: weir.v1.DeclareDefinitionsRequest.exchanges:type_name -> weir.v1.ExchangeDefinition
+	162, // 111: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
+	152, // 112: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
+	150, // 113: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
+	216, // 114: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
+	164, // 115: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
+	217, // 116: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
+	163, // 117: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
+	163, // 118: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
+	163, // 119: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
+	208, // 120: weir.v1.ArchiveRequest.hello:type_name -> weir.v1.PeerHello
+	208, // 121: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
+	208, // 122: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	208, // 123: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	7,   // 124: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	208, // 125: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	177, // 126: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	208, // 127: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	179, // 128: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	208, // 129: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	208, // 130: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	208, // 131: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	187, // 132: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	218, // 133: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	208, // 134: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	208, // 135: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	194, // 136: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	208, // 137: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	208, // 138: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	208, // 139: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	212, // 140: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	209, // 141: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	6,   // 142: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	207, // 143: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	204, // 144: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	205, // 145: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	206, // 146: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	211, // 147: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	203, // 148: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	210, // 149: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
+	202, // 150: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
+	204, // 151: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
+	209, // 152: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
+	213, // 153: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	9,   // 154: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	23,  // 155: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	11,  // 156: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
+	19,  // 157: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
+	21,  // 158: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	26,  // 159: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	34,  // 160: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	34,  // 161: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	28,  // 162: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
+	37,  // 163: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	39,  // 164: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	30,  // 165: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	32,  // 166: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	77,  // 167: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	51,  // 168: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	54,  // 169: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	57,  // 170: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	58,  // 171: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	59,  // 172: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	62,  // 173: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	66,  // 174: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	63,  // 175: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	68,  // 176: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	70,  // 177: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	91,  // 178: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	89,  // 179: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	41,  // 180: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
+	44,  // 181: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
+	46,  // 182: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
+	44,  // 183: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
+	48,  // 184: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
+	98,  // 185: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	93,  // 186: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	122, // 187: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	124, // 188: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	126, // 189: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	128, // 190: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	130, // 191: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	132, // 192: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	134, // 193: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	136, // 194: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	141, // 195: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	135, // 196: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	137, // 197: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	141, // 198: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	138, // 199: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	138, // 200: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	139, // 201: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	142, // 202: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	144, // 203: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	145, // 204: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	146, // 205: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	148, // 206: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	153, // 207: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	141, // 208: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	152, // 209: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	152, // 210: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	154, // 211: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	155, // 212: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	157, // 213: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	160, // 214: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
+	165, // 215: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
+	141, // 216: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
+	166, // 217: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
+	167, // 218: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
+	192, // 219: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	195, // 220: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	195, // 221: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	197, // 222: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	199, // 223: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	201, // 224: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	190, // 225: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	174, // 226: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	175, // 227: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	181, // 228: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	185, // 229: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	178, // 230: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	188, // 231: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	183, // 232: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	171, // 233: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
+	169, // 234: weir.v1.Peer.Archive:input_type -> weir.v1.ArchiveRequest
+	17,  // 235: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	24,  // 236: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	14,  // 237: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
+	20,  // 238: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
+	22,  // 239: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	27,  // 240: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	35,  // 241: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	35,  // 242: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	29,  // 243: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
+	38,  // 244: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	40,  // 245: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	31,  // 246: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	33,  // 247: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	83,  // 248: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	52,  // 249: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	55,  // 250: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	60,  // 251: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	60,  // 252: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	60,  // 253: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	65,  // 254: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	67,  // 255: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	64,  // 256: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	69,  // 257: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	73,  // 258: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	92,  // 259: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	90,  // 260: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	42,  // 261: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
+	45,  // 262: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
+	47,  // 263: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
+	64,  // 264: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	49,  // 265: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
+	99,  // 266: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	94,  // 267: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	123, // 268: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	125, // 269: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	127, // 270: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	129, // 271: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	131, // 272: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	133, // 273: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	149, // 274: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	149, // 275: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	149, // 276: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	149, // 277: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	149, // 278: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	149, // 279: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	149, // 280: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	149, // 281: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	140, // 282: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	143, // 283: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	149, // 284: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	149, // 285: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	147, // 286: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	149, // 287: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	149, // 288: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	149, // 289: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	149, // 290: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	149, // 291: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	151, // 292: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	156, // 293: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	158, // 294: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	149, // 295: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
+	149, // 296: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
+	149, // 297: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
+	163, // 298: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
+	168, // 299: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
+	193, // 300: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	196, // 301: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	196, // 302: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	198, // 303: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	200, // 304: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	214, // 305: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	191, // 306: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	133, // 307: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	176, // 308: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	182, // 309: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	186, // 310: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	180, // 311: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	189, // 312: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	184, // 313: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	172, // 314: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
+	170, // 315: weir.v1.Peer.Archive:output_type -> weir.v1.ArchiveResponse
+	235, // [235:316] is the sub-list for method output_type
+	154, // [154:235] is the sub-list for method input_type
+	154, // [154:154] is the sub-list for extension type_name
+	154, // [154:154] is the sub-list for extension extendee
+	0,   // [0:154] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -17647,7 +17755,7 @@ func file_weir_v1_weir_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
-			NumEnums:      6,
+			NumEnums:      7,
 			NumMessages:   212,
 			NumExtensions: 0,
 			NumServices:   11,

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from weir.v1 import weir_pb2 as weir_dot_v1_dot_weir__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14weir/v1/backup.proto\x12\x07weir.v1\x1a\x12weir/v1/weir.proto\"E\n\x0f\x42\x61\x63kupPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x11\n\tpartition\x18\x03 \x01(\r\"Z\n\rSavedPosition\x12\x14\n\x0csubscription\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x04\x12#\n\x05\x61\x63ked\x18\x03 \x03(\x0b\x32\x14.weir.v1.OffsetRange\"J\n\x14ReadPositionsRequest\x12$\n\x02of\x18\x01 \x01(\x0b\x32\x18.weir.v1.BackupPartition\x12\x0c\n\x04page\x18\x02 \x01(\x04\"U\n\x15ReadPositionsResponse\x12)\n\tpositions\x18\x01 \x03(\x0b\x32\x16.weir.v1.SavedPosition\x12\x11\n\tnext_page\x18\x02 \x01(\x04\"P\n\x11ReadGroupsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12(\n\x04page\x18\x02 \x01(\x0b\x32\x1a.weir.v1.ListGroupsRequest\"\x1a\n\x18\x41waitTransactionsRequest\"/\n\x19\x41waitTransactionsResponse\x12\x12\n\nlast_steps\x18\x01 \x03(\x04\"`\n\x1aReadTransactionEndsRequest\x12$\n\x02of\x18\x01 \x01(\x0b\x32\x18.weir.v1.BackupPartition\x12\x0e\n\x06offset\x18\x02 \x01(\x04\x12\x0c\n\x04page\x18\x03 \x01(\x04\"l\n\x1bReadTransactionEndsResponse\x12%\n\x04\x65nds\x18\x01 \x03(\x0b\x32\x17.weir.v1.TransactionEnd\x12\x11\n\tnext_page\x18\x02 \x01(\x04\x12\x13\n\x0bnext_offset\x18\x03 \x01(\x04\"l\n\x0eTransactionEnd\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x13\n\x0bproducer_id\x18\x02 \x01(\x04\x12\x13\n\x0b\x63oordinator\x18\x03 \x01(\r\x12\x0c\n\x04step\x18\x04 \x01(\x04\x12\x12\n\ndecided_ms\x18\x05 \x01(\x04\"\x15\n\x13\x42\x65ginRestoreRequest\"\"\n\x0fRestoreResponse\x12\x0f\n\x07restore\x18\x01 \x01(\x04\"\x81\x01\n\x11StageTopicRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x0c\n\x04name\x18\x03 \x01(\t\x12 \n\x04spec\x18\x04 \x01(\x0b\x32\x12.weir.v1.TopicSpec\x12\x1b\n\x13schedule_partitions\x18\x05 \x01(\r\"F\n\x12StageTopicResponse\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08schedule\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\x04\"\xbd\x01\n\x12RestorePartRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x12$\n\x02to\x18\x02 \x01(\x0b\x32\x18.weir.v1.BackupPartition\x12\x0e\n\x06offset\x18\x03 \x01(\x04\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x04\x12\x1f\n\x07\x62\x61tches\x18\x05 \x03(\x0b\x32\x0e.weir.v1.Batch\x12)\n\tpositions\x18\x06 \x03(\x0b\x32\x16.weir.v1.SavedPosition\")\n\x13RestorePartResponse\x12\x12\n\nend_offset\x18\x01 \x01(\x04\"M\n\x14SealPartitionRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x12$\n\x02of\x18\x02 \x01(\x0b\x32\x18.weir.v1.BackupPartition\"\x17\n\x15SealPartitionResponse\"\xfb\x01\n\x14\x43ommitRestoreRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x12\x0e\n\x06topics\x18\x02 \x03(\r\x12\x38\n\rsubscriptions\x18\x03 \x03(\x0b\x32!.weir.v1.ApplySubscriptionRequest\x12\x0e\n\x06sealed\x18\x04 \x03(\x04\x12\x39\n\x06queues\x18\x05 \x03(\x0b\x32).weir.v1.CommitRestoreRequest.QueuesEntry\x1a=\n\x0bQueuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1d\n\x05value\x18\x02 \x01(\x0b\x32\x0e.weir.v1.Queue:\x02\x38\x01\"K\n\x16RestoreExchangeRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12#\n\x04spec\x18\x02 \x01(\x0b\x32\x15.weir.v1.ExchangeSpec\"\x19\n\x17RestoreExchangeResponse\"&\n\x13\x41\x62ortRestoreRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x32\xb5\x07\n\x06\x42\x61\x63kup\x12N\n\rReadPositions\x12\x1d.weir.v1.ReadPositionsRequest\x1a\x1e.weir.v1.ReadPositionsResponse\x12\x45\n\nReadGroups\x12\x1a.weir.v1.ReadGroupsRequest\x1a\x1b.weir.v1.ListGroupsResponse\x12Z\n\x11\x41waitTransactions\x12!.weir.v1.AwaitTransactionsRequest\x1a\".weir.v1.AwaitTransactionsResponse\x12`\n\x13ReadTransactionEnds\x12#.weir.v1.ReadTransactionEndsRequest\x1a$.weir.v1.ReadTransactionEndsResponse\x12\x46\n\x0c\x42\x65ginRestore\x12\x1c.weir.v1.BeginRestoreRequest\x1a\x18.weir.v1.RestoreResponse\x12\x45\n\nStageTopic\x12\x1a.weir.v1.StageTopicRequest\x1a\x1b.weir.v1.StageTopicResponse\x12H\n\x0bRestorePart\x12\x1b.weir.v1.RestorePartRequest\x1a\x1c.weir.v1.RestorePartResponse\x12G\n\x0cRestoreGroup\x12\x1a.weir.v1.ResetGroupRequest\x1a\x1b.weir.v1.ResetGroupResponse\x12N\n\rSealPartition\x12\x1d.weir.v1.SealPartitionRequest\x1a\x1e.weir.v1.SealPartitionResponse\x12\x46\n\rCommitRestore\x12\x1d.weir.v1.CommitRestoreRequest\x1a\x16.weir.v1.ApplyResponse\x12T\n\x0fRestoreExchange\x12\x1f.weir.v1.RestoreExchangeRequest\x1a .weir.v1.RestoreExchangeResponse\x12\x46\n\x0c\x41\x62ortRestore\x12\x1c.weir.v1.AbortRestoreRequest\x1a\x18.weir.v1.RestoreResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x14weir/v1/backup.proto\x12\x07weir.v1\x1a\x12weir/v1/weir.proto\"E\n\x0f\x42\x61\x63kupPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x11\n\tpartition\x18\x03 \x01(\r\"Z\n\rSavedPosition\x12\x14\n\x0csubscription\x18\x01 \x01(\t\x12\x0e\n\x06offset\x18\x02 \x01(\x04\x12#\n\x05\x61\x63ked\x18\x03 \x03(\x0b\x32\x14.weir.v1.OffsetRange\"J\n\x14ReadPositionsRequest\x12$\n\x02of\x18\x01 \x01(\x0b\x32\x18.weir.v1.BackupPartition\x12\x0c\n\x04page\x18\x02 \x01(\x04\"U\n\x15ReadPositionsResponse\x12)\n\tpositions\x18\x01 \x03(\x0b\x32\x16.weir.v1.SavedPosition\x12\x11\n\tnext_page\x18\x02 \x01(\x04\"P\n\x11ReadGroupsRequest\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12(\n\x04page\x18\x02 \x01(\x0b\x32\x1a.weir.v1.ListGroupsRequest\"\x1a\n\x18\x41waitTransactionsRequest\"/\n\x19\x41waitTransactionsResponse\x12\x12\n\nlast_steps\x18\x01 \x03(\x04\"`\n\x1aReadTransactionEndsRequest\x12$\n\x02of\x18\x01 \x01(\x0b\x32\x18.weir.v1.BackupPartition\x12\x0e\n\x06offset\x18\x02 \x01(\x04\x12\x0c\n\x04page\x18\x03 \x01(\x04\"~\n\x1bReadTransactionEndsResponse\x12%\n\x04\x65nds\x18\x01 \x03(\x0b\x32\x17.weir.v1.TransactionEnd\x12\x11\n\tnext_page\x18\x02 \x01(\x04\x12\x13\n\x0bnext_offset\x18\x03 \x01(\x04\x12\x10\n\x08\x63old_end\x18\x04 \x01(\x04\"l\n\x0eTransactionEnd\x12\x0e\n\x06offset\x18\x01 \x01(\x04\x12\x13\n\x0bproducer_id\x18\x02 \x01(\x04\x12\x13\n\x0b\x63oordinator\x18\x03 \x01(\r\x12\x0c\n\x04step\x18\x04 \x01(\x04\x12\x12\n\ndecided_ms\x18\x05 \x01(\x04\"\x15\n\x13\x42\x65ginRestoreRequest\"\"\n\x0fRestoreResponse\x12\x0f\n\x07restore\x18\x01 \x01(\x04\"\x81\x01\n\x11StageTopicRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x0c\n\x04name\x18\x03 \x01(\t\x12 \n\x04spec\x18\x04 \x01(\x0b\x32\x12.weir.v1.TopicSpec\x12\x1b\n\x13schedule_partitions\x18\x05 \x01(\r\"F\n\x12StageTopicResponse\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08schedule\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\x04\"\xbd\x01\n\x12RestorePartRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x12$\n\x02to\x18\x02 \x01(\x0b\x32\x18.weir.v1.BackupPartition\x12\x0e\n\x06offset\x18\x03 \x01(\x04\x12\x14\n\x0cstart_offset\x18\x04 \x01(\x04\x12\x1f\n\x07\x62\x61tches\x18\x05 \x03(\x0b\x32\x0e.weir.v1.Batch\x12)\n\tpositions\x18\x06 \x03(\x0b\x32\x16.weir.v1.SavedPosition\")\n\x13RestorePartResponse\x12\x12\n\nend_offset\x18\x01 \x01(\x04\"M\n\x14SealPartitionRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x12$\n\x02of\x18\x02 \x01(\x0b\x32\x18.weir.v1.BackupPartition\"\x17\n\x15SealPartitionResponse\"\xfb\x01\n\x14\x43ommitRestoreRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x12\x0e\n\x06topics\x18\x02 \x03(\r\x12\x38\n\rsubscriptions\x18\x03 \x03(\x0b\x32!.weir.v1.ApplySubscriptionRequest\x12\x0e\n\x06sealed\x18\x04 \x03(\x04\x12\x39\n\x06queues\x18\x05 \x03(\x0b\x32).weir.v1.CommitRestoreRequest.QueuesEntry\x1a=\n\x0bQueuesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\x1d\n\x05value\x18\x02 \x01(\x0b\x32\x0e.weir.v1.Queue:\x02\x38\x01\"K\n\x16RestoreExchangeRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12#\n\x04spec\x18\x02 \x01(\x0b\x32\x15.weir.v1.ExchangeSpec\"\x19\n\x17RestoreExchangeResponse\"&\n\x13\x41\x62ortRestoreRequest\x12\x0f\n\x07restore\x18\x01 \x01(\x04\x32\xb5\x07\n\x06\x42\x61\x63kup\x12N\n\rReadPositions\x12\x1d.weir.v1.ReadPositionsRequest\x1a\x1e.weir.v1.ReadPositionsResponse\x12\x45\n\nReadGroups\x12\x1a.weir.v1.ReadGroupsRequest\x1a\x1b.weir.v1.ListGroupsResponse\x12Z\n\x11\x41waitTransactions\x12!.weir.v1.AwaitTransactionsRequest\x1a\".weir.v1.AwaitTransactionsResponse\x12`\n\x13ReadTransactionEnds\x12#.weir.v1.ReadTransactionEndsRequest\x1a$.weir.v1.ReadTransactionEndsResponse\x12\x46\n\x0c\x42\x65ginRestore\x12\x1c.weir.v1.BeginRestoreRequest\x1a\x18.weir.v1.RestoreResponse\x12\x45\n\nStageTopic\x12\x1a.weir.v1.StageTopicRequest\x1a\x1b.weir.v1.StageTopicResponse\x12H\n\x0bRestorePart\x12\x1b.weir.v1.RestorePartRequest\x1a\x1c.weir.v1.RestorePartResponse\x12G\n\x0cRestoreGroup\x12\x1a.weir.v1.ResetGroupRequest\x1a\x1b.weir.v1.ResetGroupResponse\x12N\n\rSealPartition\x12\x1d.weir.v1.SealPartitionRequest\x1a\x1e.weir.v1.SealPartitionResponse\x12\x46\n\rCommitRestore\x12\x1d.weir.v1.CommitRestoreRequest\x1a\x16.weir.v1.ApplyResponse\x12T\n\x0fRestoreExchange\x12\x1f.weir.v1.RestoreExchangeRequest\x1a .weir.v1.RestoreExchangeResponse\x12\x46\n\x0c\x41\x62ortRestore\x12\x1c.weir.v1.AbortRestoreRequest\x1a\x18.weir.v1.RestoreResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -51,35 +51,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_READTRANSACTIONENDSREQUEST']._serialized_start=538
   _globals['_READTRANSACTIONENDSREQUEST']._serialized_end=634
   _globals['_READTRANSACTIONENDSRESPONSE']._serialized_start=636
-  _globals['_READTRANSACTIONENDSRESPONSE']._serialized_end=744
-  _globals['_TRANSACTIONEND']._serialized_start=746
-  _globals['_TRANSACTIONEND']._serialized_end=854
-  _globals['_BEGINRESTOREREQUEST']._serialized_start=856
-  _globals['_BEGINRESTOREREQUEST']._serialized_end=877
-  _globals['_RESTORERESPONSE']._serialized_start=879
-  _globals['_RESTORERESPONSE']._serialized_end=913
-  _globals['_STAGETOPICREQUEST']._serialized_start=916
-  _globals['_STAGETOPICREQUEST']._serialized_end=1045
-  _globals['_STAGETOPICRESPONSE']._serialized_start=1047
-  _globals['_STAGETOPICRESPONSE']._serialized_end=1117
-  _globals['_RESTOREPARTREQUEST']._serialized_start=1120
-  _globals['_RESTOREPARTREQUEST']._serialized_end=1309
-  _globals['_RESTOREPARTRESPONSE']._serialized_start=1311
-  _globals['_RESTOREPARTRESPONSE']._serialized_end=1352
-  _globals['_SEALPARTITIONREQUEST']._serialized_start=1354
-  _globals['_SEALPARTITIONREQUEST']._serialized_end=1431
-  _globals['_SEALPARTITIONRESPONSE']._serialized_start=1433
-  _globals['_SEALPARTITIONRESPONSE']._serialized_end=1456
-  _globals['_COMMITRESTOREREQUEST']._serialized_start=1459
-  _globals['_COMMITRESTOREREQUEST']._serialized_end=1710
-  _globals['_COMMITRESTOREREQUEST_QUEUESENTRY']._serialized_start=1649
-  _globals['_COMMITRESTOREREQUEST_QUEUESENTRY']._serialized_end=1710
-  _globals['_RESTOREEXCHANGEREQUEST']._serialized_start=1712
-  _globals['_RESTOREEXCHANGEREQUEST']._serialized_end=1787
-  _globals['_RESTOREEXCHANGERESPONSE']._serialized_start=1789
-  _globals['_RESTOREEXCHANGERESPONSE']._serialized_end=1814
-  _globals['_ABORTRESTOREREQUEST']._serialized_start=1816
-  _globals['_ABORTRESTOREREQUEST']._serialized_end=1854
-  _globals['_BACKUP']._serialized_start=1857
-  _globals['_BACKUP']._serialized_end=2806
+  _globals['_READTRANSACTIONENDSRESPONSE']._serialized_end=762
+  _globals['_TRANSACTIONEND']._serialized_start=764
+  _globals['_TRANSACTIONEND']._serialized_end=872
+  _globals['_BEGINRESTOREREQUEST']._serialized_start=874
+  _globals['_BEGINRESTOREREQUEST']._serialized_end=895
+  _globals['_RESTORERESPONSE']._serialized_start=897
+  _globals['_RESTORERESPONSE']._serialized_end=931
+  _globals['_STAGETOPICREQUEST']._serialized_start=934
+  _globals['_STAGETOPICREQUEST']._serialized_end=1063
+  _globals['_STAGETOPICRESPONSE']._serialized_start=1065
+  _globals['_STAGETOPICRESPONSE']._serialized_end=1135
+  _globals['_RESTOREPARTREQUEST']._serialized_start=1138
+  _globals['_RESTOREPARTREQUEST']._serialized_end=1327
+  _globals['_RESTOREPARTRESPONSE']._serialized_start=1329
+  _globals['_RESTOREPARTRESPONSE']._serialized_end=1370
+  _globals['_SEALPARTITIONREQUEST']._serialized_start=1372
+  _globals['_SEALPARTITIONREQUEST']._serialized_end=1449
+  _globals['_SEALPARTITIONRESPONSE']._serialized_start=1451
+  _globals['_SEALPARTITIONRESPONSE']._serialized_end=1474
+  _globals['_COMMITRESTOREREQUEST']._serialized_start=1477
+  _globals['_COMMITRESTOREREQUEST']._serialized_end=1728
+  _globals['_COMMITRESTOREREQUEST_QUEUESENTRY']._serialized_start=1667
+  _globals['_COMMITRESTOREREQUEST_QUEUESENTRY']._serialized_end=1728
+  _globals['_RESTOREEXCHANGEREQUEST']._serialized_start=1730
+  _globals['_RESTOREEXCHANGEREQUEST']._serialized_end=1805
+  _globals['_RESTOREEXCHANGERESPONSE']._serialized_start=1807
+  _globals['_RESTOREEXCHANGERESPONSE']._serialized_end=1832
+  _globals['_ABORTRESTOREREQUEST']._serialized_start=1834
+  _globals['_ABORTRESTOREREQUEST']._serialized_end=1872
+  _globals['_BACKUP']._serialized_start=1875
+  _globals['_BACKUP']._serialized_end=2824
 # @@protoc_insertion_point(module_scope)

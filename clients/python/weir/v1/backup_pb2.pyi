@@ -74,14 +74,16 @@ class ReadTransactionEndsRequest(_message.Message):
     def __init__(self, of: _Optional[_Union[BackupPartition, _Mapping]] = ..., offset: _Optional[int] = ..., page: _Optional[int] = ...) -> None: ...
 
 class ReadTransactionEndsResponse(_message.Message):
-    __slots__ = ("ends", "next_page", "next_offset")
+    __slots__ = ("ends", "next_page", "next_offset", "cold_end")
     ENDS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    COLD_END_FIELD_NUMBER: _ClassVar[int]
     ends: _containers.RepeatedCompositeFieldContainer[TransactionEnd]
     next_page: int
     next_offset: int
-    def __init__(self, ends: _Optional[_Iterable[_Union[TransactionEnd, _Mapping]]] = ..., next_page: _Optional[int] = ..., next_offset: _Optional[int] = ...) -> None: ...
+    cold_end: int
+    def __init__(self, ends: _Optional[_Iterable[_Union[TransactionEnd, _Mapping]]] = ..., next_page: _Optional[int] = ..., next_offset: _Optional[int] = ..., cold_end: _Optional[int] = ...) -> None: ...
 
 class TransactionEnd(_message.Message):
     __slots__ = ("offset", "producer_id", "coordinator", "step", "decided_ms")

@@ -28,6 +28,16 @@ class ArchiveState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ARCHIVE_STATE_BUCKET_UNSUITABLE: _ClassVar[ArchiveState]
     ARCHIVE_STATE_ARCHIVE_IN_USE: _ClassVar[ArchiveState]
     ARCHIVE_STATE_FENCED: _ClassVar[ArchiveState]
+    ARCHIVE_STATE_PROMOTION_REFUSED: _ClassVar[ArchiveState]
+    ARCHIVE_STATE_SOURCE_NOT_FENCED: _ClassVar[ArchiveState]
+
+class ArchiveRole(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ARCHIVE_ROLE_UNSPECIFIED: _ClassVar[ArchiveRole]
+    ARCHIVE_ROLE_PRIMARY: _ClassVar[ArchiveRole]
+    ARCHIVE_ROLE_STANDBY: _ClassVar[ArchiveRole]
+    ARCHIVE_ROLE_DEMOTED: _ClassVar[ArchiveRole]
+    ARCHIVE_ROLE_FENCED: _ClassVar[ArchiveRole]
 
 class CleanupPolicy(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     __slots__ = ()
@@ -70,6 +80,13 @@ ARCHIVE_STATE_BUCKET_UNREACHABLE: ArchiveState
 ARCHIVE_STATE_BUCKET_UNSUITABLE: ArchiveState
 ARCHIVE_STATE_ARCHIVE_IN_USE: ArchiveState
 ARCHIVE_STATE_FENCED: ArchiveState
+ARCHIVE_STATE_PROMOTION_REFUSED: ArchiveState
+ARCHIVE_STATE_SOURCE_NOT_FENCED: ArchiveState
+ARCHIVE_ROLE_UNSPECIFIED: ArchiveRole
+ARCHIVE_ROLE_PRIMARY: ArchiveRole
+ARCHIVE_ROLE_STANDBY: ArchiveRole
+ARCHIVE_ROLE_DEMOTED: ArchiveRole
+ARCHIVE_ROLE_FENCED: ArchiveRole
 CLEANUP_POLICY_DELETE: CleanupPolicy
 CLEANUP_POLICY_COMPACT: CleanupPolicy
 CLEANUP_POLICY_COMPACT_AND_DELETE: CleanupPolicy
@@ -1300,18 +1317,24 @@ class GetMetadataResponse(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ..., full_brokers: _Optional[_Iterable[int]] = ..., damaged_brokers: _Optional[_Iterable[int]] = ..., unchanged: bool = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ...) -> None: ...
 
 class ArchiveStatus(_message.Message):
-    __slots__ = ("url", "state", "message", "newest", "newest_exact")
+    __slots__ = ("url", "state", "message", "newest", "newest_exact", "role", "source_cluster_id", "is_final")
     URL_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
     NEWEST_FIELD_NUMBER: _ClassVar[int]
     NEWEST_EXACT_FIELD_NUMBER: _ClassVar[int]
+    ROLE_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    IS_FINAL_FIELD_NUMBER: _ClassVar[int]
     url: str
     state: ArchiveState
     message: str
     newest: ArchivePoint
     newest_exact: ArchivePoint
-    def __init__(self, url: _Optional[str] = ..., state: _Optional[_Union[ArchiveState, str]] = ..., message: _Optional[str] = ..., newest: _Optional[_Union[ArchivePoint, _Mapping]] = ..., newest_exact: _Optional[_Union[ArchivePoint, _Mapping]] = ...) -> None: ...
+    role: ArchiveRole
+    source_cluster_id: str
+    is_final: bool
+    def __init__(self, url: _Optional[str] = ..., state: _Optional[_Union[ArchiveState, str]] = ..., message: _Optional[str] = ..., newest: _Optional[_Union[ArchivePoint, _Mapping]] = ..., newest_exact: _Optional[_Union[ArchivePoint, _Mapping]] = ..., role: _Optional[_Union[ArchiveRole, str]] = ..., source_cluster_id: _Optional[str] = ..., is_final: bool = ...) -> None: ...
 
 class ArchivePoint(_message.Message):
     __slots__ = ("number", "time_ms")

@@ -35,7 +35,9 @@ impl Engine {
         let subscription = metadata.subscription_by_id(SubscriptionId(cursor.subscription))?;
         let messages = group.high_watermark.saturating_sub(cursor.position + cursor.acked_above);
         let kept = group.high_watermark.saturating_sub(group.start_offset).max(1);
-        let bytes = u128::from(group.log_bytes) * u128::from(messages) / u128::from(kept);
+        let cold_bytes = self.view.partition(group.group).map_or(0, |log| log.cold_bytes());
+        let bytes =
+            u128::from(group.log_bytes + cold_bytes) * u128::from(messages) / u128::from(kept);
         let quota = subscription.spec.backlog_quota;
         let mut activity = self.activities.get((group.group, SubscriptionId(subscription.id)));
         activity.push_failure.take_if(|_| subscription.spec.push.is_none());

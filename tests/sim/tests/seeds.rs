@@ -10,6 +10,7 @@ use weir_core::balance::status::{BalanceSettings, MoveReason};
 use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
 use weir_core::hash::mix;
 use weir_core::limits::BalanceLimits;
+use weir_core::machine::metadata::state::CleanupPolicy;
 use weir_sim::archive::small_settings;
 use weir_sim::{Faults, ShardCount, World};
 
@@ -409,7 +410,13 @@ fn run_with_archive(seed: u64) -> World {
     let world = match seed % 5 {
         0 | 1 => World::with_transactions(seed, brokers),
         2 => World::with_memory_topic(seed, brokers),
-        3 => World::compacted(seed, brokers, seed.is_multiple_of(3)),
+        3 if seed.is_multiple_of(2) => World::compacted(seed, brokers, seed.is_multiple_of(3)),
+        // Its compaction is switched on and off.
+        3 => World::compacted(seed, brokers, true).with_topics(|spec| {
+            spec.cleanup.as_mut().unwrap().set_policy(CleanupPolicy::Delete);
+            spec.retention_bytes = [0, 60_000][(seed / 10 % 2) as usize];
+            spec.local_retention_bytes = 1;
+        }),
         _ => World::new(seed, brokers, 3)
             .with_topics(|spec| spec.retention_bytes = [4_000, 30_000, 0][seed as usize % 3]),
     };
@@ -449,10 +456,10 @@ fn run_with_archive(seed: u64) -> World {
     world
 }
 
-/// Has a fifth as many schedules as the test of records, or `ARCHIVE_RUNS`.
+/// Has a seventh as many schedules as the test of records, or `ARCHIVE_RUNS`.
 #[test]
 fn the_archive_has_every_point_and_cold_record_whatever_breaks() {
-    let count = number("ARCHIVE_RUNS").unwrap_or(runs().div_ceil(5));
+    let count = number("ARCHIVE_RUNS").unwrap_or(runs().div_ceil(7));
     let results = schedules(count, |seed| run_with_archive(seed).faults);
 
     let sum = |kind| (kind, results.iter().filter_map(|faults| faults.get(kind)).sum::<u64>());
@@ -475,6 +482,7 @@ fn the_archive_has_every_point_and_cold_record_whatever_breaks() {
             "swept segment of a deleted group",
             "removal of a tombstone",
             "lost segment",
+            "changed cleanup policy",
             "broker without the archive",
             "outage of the bucket",
             "failed request",

@@ -2,7 +2,7 @@
 //! tokens tell copies of one cluster apart.
 
 use super::{Archiver, Event};
-use crate::format::{ObjectWriter, Point, ROOT, Root};
+use crate::format::{ObjectWriter, Point, ROOT, Root, point_key};
 use crate::{Archive, ArchiveError};
 use std::sync::Arc;
 use weir_core::machine::metadata::command::{ClaimArchive, CommandKind};
@@ -50,6 +50,29 @@ impl Newest {
             // No claim passes the point of another cluster, so someone has removed later points.
             Some(_) => true,
             None => false,
+        }
+    }
+}
+
+impl Archive {
+    /// Returns true if no point after `number` was swept. Points are swept in order, except the
+    /// first ones of the generations that `point` lists.
+    async fn is_unswept_after(&self, point: &Point, number: u64) -> Result<bool, ArchiveError> {
+        Ok(!point.generations.contains(&number) && self.has(&point_key(number)).await?)
+    }
+
+    /// Fails if a point could be created only because its number was swept while this process was
+    /// suspended.
+    pub(super) async fn confirm_creation(&self, point: &Point) -> Result<(), ArchiveError> {
+        if self.is_unswept_after(point, point.number - 1).await? {
+            return Ok(());
+        }
+
+        match self.point_numbers().await?.last() {
+            Some(newest) if *newest > point.number => {
+                Err(ArchiveError::Interrupted(format!("another broker has created point {newest}")))
+            }
+            _ => Ok(()),
         }
     }
 }
@@ -145,7 +168,12 @@ impl Archiver {
         for _ in (0..STEPS_MAX).filter(|_| known.point.is_some()) {
             match archive.find_point(newest.number + 1).await {
                 Ok(Some(next)) => newest = Arc::new(next).into(),
-                Ok(None) => return Ok(newest),
+                Ok(None) => match &newest.point {
+                    Some(point) if archive.is_unswept_after(point, newest.number).await? => {
+                        return Ok(newest);
+                    }
+                    _ => break,
+                },
                 Err(error) if error.is_damage() => break,
                 Err(error) => return Err(error),
             }

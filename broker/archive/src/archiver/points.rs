@@ -205,6 +205,7 @@ impl Archiver {
         }
 
         self.upload(ObjectKind::Point, ObjectWriter::of(point_key(point.number), &point)).await?;
+        self.archive.confirm_creation(&point).await?;
         Ok((point.into(), obstacle))
     }
 

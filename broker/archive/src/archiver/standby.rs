@@ -265,6 +265,7 @@ impl Archiver {
             return Err(ArchiveError::Interrupted("the source has created a later point".into()));
         }
         self.host.report(Event::Uploaded(ObjectKind::Point, bytes));
+        source.confirm_creation(&fence).await?;
         Ok(fence.into())
     }
 

@@ -94,13 +94,17 @@ impl Archiver {
         }
     }
 
-    /// The points go first, so that none is left without its objects.
+    /// The points go first, so that none is left without its objects. They go in order, so
+    /// that a point which exists proves that no later one is swept.
     async fn delete_before_horizon(&self, newest: &Point) -> Result<(), ArchiveError> {
         let mut points = self.archive.point_numbers().await?;
         let Some(horizon) = self.find_horizon(newest, &points).await? else { return Ok(()) };
 
         points.retain(|number| *number < horizon.number && !newest.generations.contains(number));
-        let mut deleted = self.delete(points.into_iter().map(point_key).collect()).await?;
+        let mut deleted = 0;
+        for number in points {
+            deleted += self.delete(vec![point_key(number)]).await?;
+        }
 
         // Each later point continues the horizon's pieces, or has bases of its own.
         let bases = horizon.groups.values().map(|record| record.base.number);

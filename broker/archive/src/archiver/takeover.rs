@@ -115,6 +115,7 @@ impl Archiver {
         };
 
         self.upload(ObjectKind::Point, ObjectWriter::of(point_key(number), &first)).await?;
+        self.archive.confirm_creation(&first).await?;
         Ok(first)
     }
 

@@ -37,11 +37,16 @@ impl Audit {
 impl World {
     /// Reads a new point whole.
     pub(super) fn check_creation(&mut self, key: &str) {
-        // A request that was very late may create a swept point again.
-        let horizon = self.archiving().audit.horizon();
-        let Some(number) = point_number(key).filter(|number| *number >= horizon) else { return };
+        let Some(number) = point_number(key) else { return };
         let archive = Archive::new(Inspection::of(&self.bucket()));
-        let point = at_once(archive.point(number)).expect("it was just created");
+        let read = |number| at_once(archive.point(number)).expect("it exists");
+
+        // A very late request, or a suspended owner, may create a swept point again.
+        let newest = at_once(archive.point_numbers()).expect("memory").pop().unwrap_or(number);
+        if number < read(newest).horizon {
+            return self.count("point before the horizon");
+        }
+        let point = read(number);
         self.check_succession(&point);
 
         // The metadata says which of the other groups count.
@@ -183,7 +188,9 @@ impl World {
 
         let archive = Archive::new(Inspection::of(&self.bucket()));
         let state = self.oracle().partition(group).expect("it has had records");
-        let listed = at_once(archive.expand(group, state.segments.segments(), state.cut.offset));
+        let id = at_once(archive.root()).expect("it is whole").map_or(0, |root| root.id);
+        let listed =
+            at_once(archive.expand(group, state.segments.segments_in(id), state.cut.offset));
         let is_listed = listed.expect("its indexes exist").iter().any(|at| at.name == name);
         assert!(!is_listed, "{key} is deleted, although its partition lists it");
         self.count("swept segment");

@@ -1,8 +1,11 @@
 //! Faults of the bucket, and what makes records cold.
 
-use crate::World;
+use crate::state::Asked;
+use crate::{TOPIC, World};
 use weir_archive::format::segment_of;
 use weir_core::ids::BrokerId;
+use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
+use weir_core::machine::metadata::state::{CleanupPolicy, TopicSpec};
 
 impl World {
     /// Every request to the bucket fails for `ms`. [`World::heal`] does not end that, because a
@@ -36,7 +39,10 @@ impl World {
             1..=6 => self.archiving().weather.fault_percent = ms % 20,
             7..=8 => self.archiving().consumer_rests_until = self.now + 3 * ms,
             9..=14 => self.fill_disk(),
-            15..=17 if self.compaction.is_some() => self.lose_segment(),
+            15..=17 if self.compaction.is_some() => match self.topic_spec().local_retention_bytes {
+                0 => self.lose_segment(),
+                _ => self.toggle_compaction(),
+            },
             18 => {
                 let at = self.any();
                 self.restart_without_archive(at, 2 * ms);
@@ -50,6 +56,35 @@ impl World {
         let at = self.any();
         if let Some(node) = self.node(at) {
             node.set_disk_size(1_000_000, 250_000);
+        }
+    }
+
+    fn topic_spec(&self) -> TopicSpec {
+        self.oracle().metadata().topics[TOPIC].spec.clone()
+    }
+
+    /// Records become cold only while the topic is not compacted, and then meet compaction.
+    fn toggle_compaction(&mut self) {
+        let Some(controller) = self.controller() else { return };
+        let mut spec = self.topic_spec();
+        let policy = match spec.compaction() {
+            Some(_) => CleanupPolicy::Delete,
+            None => CleanupPolicy::CompactAndDelete,
+        };
+        spec.cleanup.as_mut().expect("the topic was created as a compacted one").set_policy(policy);
+
+        self.count("changed cleanup policy");
+        let topic = ApplyTopic { name: TOPIC.into(), spec, ..Default::default() };
+        self.propose(controller, Asked::Administer, CommandKind::ApplyTopic(topic));
+    }
+
+    /// Restarts all brokers with one time, which is ahead of all wrong clocks.
+    pub(super) fn set_all_clocks(&mut self) {
+        self.count("correction of all clocks");
+        for at in self.brokers() {
+            let drifted_ms = self.now as i64 * self.hosts[&at].drift / 1_000;
+            self.set_clock(at, 2 * 3_600_000 - drifted_ms);
+            self.crash(at);
         }
     }
 

@@ -119,6 +119,12 @@ impl World {
         self.archiving().bucket = bucket;
     }
 
+    /// Removes all objects. No request may be under way.
+    pub fn empty_bucket(&mut self) {
+        self.use_bucket(Bucket::default());
+        self.archiving().audit = Audit::default();
+    }
+
     /// The points that this cluster has created, including the swept ones.
     pub fn archived_points(&mut self) -> &[Point] {
         &self.archiving().audit.points
@@ -189,11 +195,24 @@ impl World {
         let earlier = self.archived_points().len();
 
         let deadline = self.now + CATCHES_UP_WITHIN_MS;
+        let mut has_set_clocks = false;
         while let Some(lack) = self.archiving().lack(earlier, &ends) {
+            if !has_set_clocks && self.has_wrong_time() {
+                has_set_clocks = true;
+                self.set_all_clocks();
+            }
+
             let failure = self.archiving().failures.last().cloned();
             assert!(self.now < deadline, "{lack}; the last failure is {failure:?}");
             self.run(100, Faults::None);
         }
+    }
+
+    /// Sweeps and the first point wait for a confirmed time that is not behind the last point.
+    fn has_wrong_time(&mut self) -> bool {
+        let last_ms = self.archived_points().last().map_or(0, |point| point.time_ms);
+        let controller = self.controller().and_then(|at| self.hosts[&at].node());
+        controller.is_some_and(|node| node.confirmed_ms().is_none_or(|ms| ms + 10_000 < last_ms))
     }
 }
 

@@ -151,6 +151,7 @@ fn noted(point: &Point) -> verdict::Point {
     verdict::Point {
         ends: point.groups.iter().map(end).collect(),
         unproven: point.unproven.iter().copied().map(RaftGroupId).collect(),
+        quiet: Default::default(),
         holds: BTreeMap::new(),
     }
 }

@@ -70,7 +70,7 @@ fn nothing_leaves_the_disks_while_the_bucket_is_away_and_publishing_continues() 
 fn records_leave_the_disks_while_no_point_is_exact() {
     let lone = weir_sim::queues::declaration("default/lone", &[BrokerId(5)]);
     let declare = Command::from(CommandKind::DeclareQueue(Box::new(lone)));
-    let world = World::new(1, 5, 3).with_metadata(|meta| drop(meta.apply(&declare).unwrap()));
+    let world = World::new(1, 5, 3).with_metadata(|meta| assert!(meta.apply(&declare).is_ok()));
     let mut world = tiered(world);
     world.stop(BrokerId(5), FOREVER_MS);
     world.run(15_000, Faults::None);
@@ -101,7 +101,7 @@ fn copied_bytes(ms: u64) -> u64 {
     assert_eq!(world.replica(holders[2]), None, "the move has not ended");
 
     let copied = world.work.partition_bytes - before;
-    finish(&mut world);
+    world.check_archive();
     copied
 }
 
@@ -214,16 +214,25 @@ fn a_second_cluster_writes_nothing_to_the_archive_of_the_first() {
     finish(&mut first);
 }
 
-/// A cluster that has just created its fifth point.
+fn run_until(world: &mut World, is_done: impl Fn(&mut World) -> bool) {
+    let is_reached = (0..10_000).any(|_| {
+        world.run(1, Faults::None);
+        is_done(world)
+    });
+    assert!(is_reached);
+}
+
+/// A cluster that has finished its fifth point, and has not begun the next.
 fn after_five_points(seed: u64) -> World {
     let mut world = tiered(World::new(seed, 3, 3));
-    for _ in 0..1_000 {
-        if world.archived_points().len() == 5 {
-            return world;
-        }
-        world.run(10, Faults::None);
-    }
-    panic!("the cluster creates no points");
+    run_until(&mut world, |world| world.archived_points().len() == 5);
+    world.run(80, Faults::None);
+    assert_eq!(claimed_point(&world), 5);
+    world
+}
+
+fn claimed_point(world: &World) -> u64 {
+    world.metadata().unwrap().archive().unwrap().number
 }
 
 /// A cluster, and one that has started on clones of all its volumes.
@@ -239,30 +248,77 @@ fn original_and_clone(seed: u64) -> (World, World) {
     (original, clone)
 }
 
-fn fences(mut faster: World, mut slower: World) {
-    faster.run(4_000, Faults::None);
+/// The slower cluster stands still until the faster one has created `points`.
+fn fences(mut faster: World, slower: &mut World, points: usize) {
+    run_until(&mut faster, |world| world.archived_points().len() == points);
     for _ in 0..120 {
         slower.run(100, Faults::None);
         faster.run(100, Faults::None);
     }
-
     assert_eq!(slower.archive_state(), Some(State::Fenced));
     assert_eq!(slower.archived_points().len(), 5);
     assert_eq!(slower.local_starts(), [0; 3]);
+
     slower.finish();
     finish(&mut faster);
 }
 
 #[test]
 fn a_clone_is_fenced_and_keeps_its_records_on_disk() {
-    let (original, clone) = original_and_clone(1);
-    fences(original, clone);
+    let (original, mut clone) = original_and_clone(1);
+    fences(original, &mut clone, 7);
 }
 
 #[test]
-fn a_running_cluster_is_fenced_by_a_clone_that_is_faster() {
-    let (original, clone) = original_and_clone(1);
-    fences(clone, original);
+fn a_running_cluster_loses_the_race_for_a_point_and_is_fenced() {
+    let (mut original, clone) = original_and_clone(1);
+    run_until(&mut original, |world| claimed_point(world) == 6);
+    fences(clone, &mut original, 6);
+
+    let (_, first) = &original.archive_failures()[0];
+    assert!(first.to_string().contains("has created points/"), "{first}");
+}
+
+#[test]
+fn a_cluster_that_was_suspended_between_points_creates_none_with_a_swept_number() {
+    let (mut original, clone) = original_and_clone(1);
+    fences(clone, &mut original, 25);
+    assert_eq!(original.faults.get("point before the horizon"), None);
+}
+
+#[test]
+fn a_cluster_that_was_suspended_within_a_point_notices_that_its_number_was_swept() {
+    let (mut original, clone) = original_and_clone(1);
+    run_until(&mut original, |world| claimed_point(world) == 6);
+    fences(clone, &mut original, 25);
+    assert_eq!(original.faults.get("point before the horizon"), Some(&1));
+}
+
+#[test]
+fn an_emptied_bucket_is_filled_again() {
+    let mut world = archived(1, 3);
+    world.run(4_000, Faults::None);
+    world.cut_bucket(1_500);
+    world.run(1_000, Faults::None);
+
+    world.empty_bucket();
+    world.run(8_000, Faults::None);
+    assert_eq!(listed(&world)[0].extent.start, 0);
+    finish(&mut world);
+}
+
+#[test]
+fn retention_removes_cold_records_below_an_index() {
+    let world = World::new(1, 3, 3).with_topics(|spec| spec.retention_ms = 15_000);
+    let mut world = tiered(world);
+    world.run(40_000, Faults::None);
+
+    let tail = leader(&world).log().tail();
+    let (start, end) = (tail.start_offset(), tail.high_watermark());
+    assert!(start < tail.local_start());
+    // It keeps 15 of 40 seconds, and is checked every five.
+    assert!((end * 4 / 10..end * 7 / 10).contains(&start), "{start} of {end}");
+    finish(&mut world);
 }
 
 /// A tenth of 1,000 queues have a tenth of the usual time for a segment, so they upload as often.

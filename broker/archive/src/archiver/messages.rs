@@ -20,8 +20,8 @@ pub(super) struct Question {
 pub(super) enum QuestionKind {
     #[prost(fixed64, tag = "2")]
     RollCall(u64),
-    #[prost(fixed64, tag = "3")]
-    Pause(u64),
+    #[prost(message, tag = "3")]
+    Pause(Pause),
     #[prost(message, tag = "4")]
     Release(Release),
     #[prost(message, tag = "5")]
@@ -46,6 +46,14 @@ impl GroupOffsets {
     pub(super) fn into_pairs(self) -> impl Iterator<Item = (RaftGroupId, u64)> {
         self.offsets.into_iter().map(|(group, offset)| (RaftGroupId(group), offset))
     }
+}
+
+#[derive(Clone, Copy, prost::Message)]
+pub(super) struct Pause {
+    #[prost(fixed64, tag = "1")]
+    pub(super) call: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) ms: u64,
 }
 
 #[derive(Clone, Copy, prost::Message)]
@@ -152,7 +160,7 @@ impl QuestionKind {
     pub(super) fn of_gate(CallId(call): CallId, request: Request) -> Self {
         match request {
             Request::RollCall => Self::RollCall(call),
-            Request::Pause => Self::Pause(call),
+            Request::Pause { ms } => Self::Pause(Pause { call, ms }),
             Request::Release(known) => {
                 Self::Release(Release { call, closing: known.map(|id| id.0) })
             }

@@ -72,6 +72,8 @@ struct Shared {
     wanted_horizon: Option<(u64, u64)>,
     /// `None` unless this broker is the controller.
     status: Option<status::Tracker>,
+    /// The times for the next pause, after the first one.
+    pause_limits: Option<PointLimits>,
     /// Why the cluster that this one has replaced may not know that.
     unfenced: Option<String>,
 }
@@ -144,7 +146,7 @@ impl Archiver {
             }
             QuestionKind::CountCold(_) => return self.count_cold().await.map(ReplyKind::Cold),
             QuestionKind::RollCall(call) => (call, Request::RollCall),
-            QuestionKind::Pause(call) => (call, Request::Pause),
+            QuestionKind::Pause(pause) => (pause.call, Request::Pause { ms: pause.ms }),
             QuestionKind::Release(release) => {
                 (release.call, Request::Release(release.closing.map(ClosingId)))
             }

@@ -19,7 +19,9 @@ const SILENCE_MS: u64 = 400;
 impl Archiver {
     /// Pauses the cluster until a pause is exact, or no attempt is left. It needs no bucket.
     pub async fn pause(&self) -> Result<Point, ArchiveError> {
-        let mut taker = Taker::new(self.settings.points, self.host.random());
+        let usual = self.settings.points;
+        let limits = self.shared.lock().pause_limits.unwrap_or(usual);
+        let mut taker = Taker::new(limits, self.host.random());
         let mut running = BTreeSet::new();
         let mut questions = FuturesUnordered::new();
 
@@ -29,6 +31,7 @@ impl Archiver {
                 running = self.host.in_shard(FIRST_SHARD, |node| running_brokers(node)).await?;
             }
             if let Some(point) = taker.advance(self.host.now_ms(), || running.clone()) {
+                self.shared.lock().pause_limits = Some(limits.adapted(usual, taker.was_late()));
                 return Ok(point);
             }
             for (to, call, request) in taker.take_requests() {

@@ -80,7 +80,7 @@ impl World {
         let gate = &mut host.process.as_mut().expect("it asks").gate;
         let answer = gate.rules.receive(controller, call, request, now_ms);
 
-        if request == Request::Pause && controller == id {
+        if matches!(request, Request::Pause { .. }) && controller == id {
             gate.own_pauses += 1;
         }
         if let Some(Answer::Paused(_)) = answer {

@@ -4,7 +4,7 @@
 //! the shard's note follows it. So a shard must ask the gate *after* it has collected its inputs.
 
 use super::verdict::{Report, ShardNote};
-use super::{Answer, CallId, ClosingId, PointLimits, Request};
+use super::{Answer, CallId, ClosingId, PAUSE_MS_MAX, PointLimits, Request};
 use crate::ids::BrokerId;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,9 +46,10 @@ impl Gate {
     ) -> Option<Answer> {
         match request {
             Request::RollCall => Some(Answer::Present),
-            Request::Pause if self.is_closed() => None,
-            Request::Pause => {
-                let position = Position::Closed { until_ms: now_ms + self.pause_ms };
+            Request::Pause { .. } if self.is_closed() => None,
+            Request::Pause { ms } => {
+                let until_ms = now_ms + ms.min(PAUSE_MS_MAX).max(self.pause_ms);
+                let position = Position::Closed { until_ms };
                 let notes = vec![None; self.shards];
                 self.pause = Some(Pause { controller, call, position, notes });
                 self.closing = ClosingId(self.closing.0.wrapping_add(1));

@@ -45,6 +45,27 @@ impl Default for PointLimits {
     }
 }
 
+/// Longest pause that a controller can ask for. No follower misses its leader in this time.
+const PAUSE_MS_MAX: u64 = 160;
+
+impl PointLimits {
+    /// Returns the limits for the point after one that has used these. Brokers that are far apart
+    /// or overloaded never answer within the `usual` ones, so a point that `was_late` doubles the
+    /// times. They return slowly.
+    pub fn adapted(self, usual: Self, was_late: bool) -> Self {
+        let wanted = if was_late { 2 * self.pause_ms } else { self.pause_ms * 15 / 16 };
+        let pause_ms = wanted.min(PAUSE_MS_MAX).max(usual.pause_ms);
+
+        let calls_max = u64::from(usual.roll_calls_max) * usual.pause_ms / pause_ms;
+        Self {
+            roll_call_ms: usual.roll_call_ms * pause_ms / usual.pause_ms,
+            roll_calls_max: calls_max.max(1) as u32,
+            pause_ms,
+            ..usual
+        }
+    }
+}
+
 /// Names one roll call, or one pause of the cluster. No two controllers use the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CallId(pub u64);
@@ -58,8 +79,8 @@ pub struct ClosingId(pub u64);
 pub enum Request {
     /// Asks whether the process runs.
     RollCall,
-    /// Closes the gate.
-    Pause,
+    /// Closes the gate, for its own limit or for this longer time.
+    Pause { ms: u64 },
     /// Opens the gate. Names the closing that the controller knew before it released any broker.
     Release(Option<ClosingId>),
 }

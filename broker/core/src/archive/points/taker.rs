@@ -19,6 +19,9 @@ enum Phase {
 pub struct Taker {
     limits: PointLimits,
     attempts: u32,
+    /// The time at which the roll calls of an attempt end, also if the controller itself is slow.
+    calls_until_ms: u64,
+    was_late: bool,
     call: CallId,
     phase: Phase,
     deadline_ms: u64,
@@ -34,6 +37,8 @@ impl Taker {
         Self {
             limits,
             attempts: 0,
+            calls_until_ms: 0,
+            was_late: false,
             call: CallId(seed),
             phase: Phase::Resting,
             deadline_ms: 0,
@@ -47,6 +52,11 @@ impl Taker {
     /// Number of the pauses so far.
     pub fn attempts(&self) -> u32 {
         self.attempts
+    }
+
+    /// Returns true if the point is not exact, and a broker has missed the last pause.
+    pub fn was_late(&self) -> bool {
+        self.was_late
     }
 
     /// Time at which [`Self::advance`] is due without another answer.
@@ -96,15 +106,19 @@ impl Taker {
             return None;
         }
 
+        let may_call = !is_answered && now_ms < self.calls_until_ms;
         match std::mem::replace(&mut self.phase, Phase::Resting) {
             Phase::Resting => self.call_roll(1, running(), now_ms),
-            Phase::Calling { number } if !is_answered && number < self.limits.roll_calls_max => {
+            Phase::Calling { number } if may_call && number < self.limits.roll_calls_max => {
                 self.call_roll(number + 1, running(), now_ms);
             }
             Phase::Calling { .. } => self.pause(now_ms),
             Phase::Pausing(closings) => self.release(&closings, now_ms),
             Phase::Collecting => {
-                let point = judge(&std::mem::take(&mut self.reports));
+                let reports = std::mem::take(&mut self.reports);
+                let point = judge(&reports);
+                let has_held = |broker| reports.get(broker).is_some_and(|report| report.has_held);
+                self.was_late = !point.is_exact() && !self.asked.iter().all(has_held);
                 if point.is_exact() || self.attempts >= self.limits.attempts_max {
                     return Some(point);
                 }
@@ -115,6 +129,11 @@ impl Taker {
     }
 
     fn call_roll(&mut self, number: u32, brokers: BTreeSet<BrokerId>, now_ms: u64) {
+        if number == 1 {
+            let PointLimits { roll_call_ms, roll_calls_max, .. } = self.limits;
+            self.calls_until_ms = now_ms + roll_call_ms * u64::from(roll_calls_max);
+        }
+
         self.asked = brokers;
         self.call = CallId(self.call.0.wrapping_add(1));
         self.phase = Phase::Calling { number };
@@ -125,7 +144,8 @@ impl Taker {
         self.attempts += 1;
         self.phase = Phase::Pausing(BTreeMap::new());
         // The last quarter of a pause is left for the release to arrive.
-        self.ask(now_ms + self.limits.pause_ms * 3 / 4, |_| Request::Pause);
+        let ms = self.limits.pause_ms;
+        self.ask(now_ms + ms * 3 / 4, |_| Request::Pause { ms });
     }
 
     /// This is the instant of the point: each gate that has held is closed now.

@@ -9,7 +9,8 @@ const CONTROLLER: BrokerId = BrokerId(1);
 const CALL: CallId = CallId(1);
 
 fn close(gate: &mut Gate) -> ClosingId {
-    let Some(Answer::Paused(closing)) = gate.receive(CONTROLLER, CALL, Request::Pause, 0) else {
+    let Some(Answer::Paused(closing)) = gate.receive(CONTROLLER, CALL, Request::Pause { ms: 0 }, 0)
+    else {
         panic!("the gate does not close");
     };
     gate.add_note(0, ShardNote::default());
@@ -107,4 +108,26 @@ fn one_unconfirmed_group_among_a_hundred_thousand_is_named() {
     let mut large = report(100_000, &[1, 2]);
     large.shards[0].terms.pop();
     assert_eq!(judge(&[large]).unproven, [RaftGroupId(99_999)]);
+}
+
+#[test]
+fn late_points_lengthen_the_pause_up_to_its_limit_and_exact_ones_shorten_it() {
+    let usual = PointLimits::default();
+    let after = |limits: PointLimits, points, was_late| {
+        (0..points).fold(limits, |limits, _| limits.adapted(usual, was_late))
+    };
+    let times = |limits: PointLimits| (limits.roll_call_ms, limits.roll_calls_max, limits.pause_ms);
+
+    assert_eq!(times(after(usual, 1, true)), (20, 50, 40));
+    let longest = after(usual, 9, true);
+    assert_eq!(times(longest), (80, 12, 160));
+    assert_eq!(times(after(longest, 1, false)).2, 150);
+    assert_eq!(times(after(longest, 40, false)), times(usual));
+
+    let mut gate = Gate::new(1, &usual, 1);
+    gate.receive(CONTROLLER, CALL, Request::Pause { ms: u64::MAX }, 0);
+    gate.tick(159);
+    assert!(gate.is_closed());
+    gate.tick(160);
+    assert!(!gate.is_closed());
 }

@@ -123,7 +123,7 @@ impl Driver {
 
         match request {
             Request::Release(_) => gate.report(call).await.map(Answer::Report),
-            Request::RollCall | Request::Pause => answer,
+            Request::RollCall | Request::Pause { .. } => answer,
         }
     }
 

@@ -5,6 +5,7 @@ use crate::error::Error;
 use crate::publish::TopicRoute;
 use std::time::Duration;
 use tokio::time::Instant;
+use weir_core::effects::Refusal;
 use weir_core::features::{LEVEL_SAFEGUARDS, LEVEL_SERVICES};
 use weir_core::ids::{BrokerId, RaftGroupId, TopicId};
 use weir_security::{Action, Resource, Session};
@@ -64,7 +65,15 @@ impl Broker {
         topic: &str,
     ) -> Result<TopicRoute, Error> {
         self.engine.authorize_ahead(session, action, Resource::Topic(topic))?;
-        let route = self.engine.view.metadata.borrow().topics.get(topic).map(TopicRoute::of);
+
+        let meta = self.engine.view.metadata.borrow();
+        // A gateway would repeat the leader's refusal until its deadline.
+        if action == Action::Publish && meta.refuses_clients() {
+            return Err(Refusal::Standby.into());
+        }
+        let route = meta.topics.get(topic).map(TopicRoute::of);
+        drop(meta);
+
         route.ok_or_else(|| self.engine.unknown_topic(topic))
     }
 

@@ -311,7 +311,13 @@ fn an_emptied_bucket_is_filled_again() {
 fn retention_removes_cold_records_below_an_index() {
     let world = World::new(1, 3, 3).with_topics(|spec| spec.retention_ms = 15_000);
     let mut world = tiered(world);
-    world.run(40_000, Faults::None);
+    world.run(16_000, Faults::None);
+
+    for _ in 0..4 {
+        let before = leader(&world).log().tail().start_offset();
+        world.run(6_000, Faults::None);
+        assert!(leader(&world).log().tail().start_offset() > before, "it stays at {before}");
+    }
 
     let tail = leader(&world).log().tail();
     let (start, end) = (tail.start_offset(), tail.high_watermark());

@@ -156,7 +156,7 @@ impl World {
             8..=27 if self.is_well() => self.lose_volume(victim),
             28..=47 if self.is_well() => self.flip_bit(victim),
             48..=67 if self.is_well() => self.drain(victim),
-            134..=143 if self.is_well() => self.damage_and_disturb(),
+            134..=143 if self.is_well() && !self.groups.is_empty() => self.damage_and_disturb(),
             144..=151 => self.lose_zone(victim, length),
             _ => {}
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{RefUnwindSafe, catch_unwind};
 use std::sync::Mutex;
-use weir_archive::archiver::Settings;
+use weir_archive::archiver::{Promotion, Settings};
 use weir_core::archive::ArchiveLimits;
 use weir_core::archive::points::PointLimits;
 use weir_core::balance::status::{BalanceSettings, MoveReason};
@@ -11,7 +11,7 @@ use weir_core::features::{LEVEL_BASE, LEVEL_MAX};
 use weir_core::hash::mix;
 use weir_core::limits::BalanceLimits;
 use weir_core::machine::metadata::state::CleanupPolicy;
-use weir_sim::archive::small_settings;
+use weir_sim::archive::{StandbyBucket, small_settings};
 use weir_sim::{Faults, ShardCount, World};
 
 fn run(seed: u64) -> World {
@@ -403,10 +403,9 @@ fn archive_settings(seed: u64) -> Settings {
     Settings { limits, history_ms: draw(5, [500, 2_000, 4_000]), ..usual }
 }
 
-fn run_with_archive(seed: u64) -> World {
+/// Returns a cluster with an archive, and its faults.
+fn archived(seed: u64) -> (World, Faults) {
     let (brokers, faults) = if seed % 7 == 6 { (3, Faults::Crashes) } else { (5, Faults::All) };
-    let has_transactions = seed % 5 < 2;
-    let has_queues = seed % 5 == 2;
     let world = match seed % 5 {
         0 | 1 => World::with_transactions(seed, brokers),
         2 => World::with_memory_topic(seed, brokers),
@@ -427,7 +426,13 @@ fn run_with_archive(seed: u64) -> World {
         _ => spec.local_retention_bytes = 1,
     });
 
-    let mut world = world.varied().with_archive(archive_settings(seed));
+    (world.varied().with_archive(archive_settings(seed)), faults)
+}
+
+fn run_with_archive(seed: u64) -> World {
+    let has_transactions = seed % 5 < 2;
+    let has_queues = seed % 5 == 2;
+    let (mut world, faults) = archived(seed);
     for step in 0..60 {
         // Under unceasing faults, there would be few points.
         if step % 10 == 0 {
@@ -493,4 +498,101 @@ fn the_archive_has_every_point_and_cold_record_whatever_breaks() {
     );
     println!("{} schedules with an archive: {sums:?}", results.len());
     assert!(sums.values().all(|sum| *sum > 0) || results.len() < 20);
+}
+
+/// Runs a cluster with its standby under faults, and then loses or demotes it. Returns the
+/// promoted standby, after its checks.
+fn replace(mut primary: World, faults: Faults, seed: u64, generation: u64) -> World {
+    let draw = |salt: u64, bound: u64| mix(mix(seed) ^ (generation << 8) ^ salt) % bound;
+    let bucket = [StandbyBucket::Shared, StandbyBucket::Own][draw(1, 2) as usize];
+    let promotion = [Promotion::Exact, Promotion::Latest, Promotion::Final][draw(2, 3) as usize];
+    let brokers = 3 + draw(3, 3);
+    let standby_faults = if brokers == 5 { Faults::All } else { Faults::Crashes };
+    eprintln!("seed {seed}, generation {generation}: {promotion:?}, {bucket:?}, {brokers} brokers");
+
+    let mut standby = primary.standby(seed + (generation << 32), brokers, bucket);
+    while !primary.archived_points().iter().any(|point| point.is_exact()) {
+        standby.run_beside(&mut primary, 500, Faults::None);
+    }
+    for step in 0..10 + draw(4, 20) {
+        if step % 10 == 0 {
+            primary.heal();
+            standby.heal();
+        }
+        primary.run(400, if step % 10 < 3 { Faults::None } else { faults });
+        standby.run_beside(&mut primary, 400, standby_faults);
+        if seed % 5 == 2 {
+            primary.use_memory();
+            primary.change_queues();
+            primary.publish_to_queues();
+        }
+    }
+
+    standby.promote(promotion, &primary);
+    if promotion == Promotion::Final {
+        primary.set_demoted(true);
+        primary.run(2_000, Faults::Crashes);
+        primary.heal();
+        primary.heal_bucket();
+    } else {
+        primary.destroy();
+    }
+    for _ in 0..60 {
+        if !standby.is_promoted() {
+            standby.run_beside(&mut primary, 100, standby_faults);
+        }
+    }
+    standby.await_promotion(&mut primary);
+
+    match promotion {
+        Promotion::Final => standby.take_clients(&mut primary),
+        _ => standby.start_clients(&mut primary),
+    }
+    if (promotion, bucket) == (Promotion::Exact, StandbyBucket::Shared) {
+        let newest = primary.archived_points().iter().rfind(|point| point.is_exact()).unwrap();
+        assert_eq!(standby.archived_points()[0].parent, newest.number);
+    }
+
+    standby.run(4_000, standby_faults);
+    standby.heal_bucket();
+    standby.finish();
+    standby.check_recovered_replicas();
+    if standby.has_transactions() {
+        standby.check_transactions();
+    }
+    if seed % 5 == 2 {
+        standby.check_queues();
+        standby.check_memory();
+    }
+    standby.check_archive();
+    standby
+}
+
+/// Has a tenth as many schedules as the test of records, or `PROMOTION_RUNS`.
+#[test]
+fn a_promoted_cluster_has_all_that_its_point_had_whatever_breaks() {
+    let count = number("PROMOTION_RUNS").unwrap_or(runs().div_ceil(10));
+    let results = schedules(count, |seed| {
+        let (mut first, faults) = archived(seed);
+        first.keep_segments();
+
+        let second = replace(first, faults, seed, 2);
+        if seed % 3 == 1 { replace(second, Faults::Crashes, seed, 3).faults } else { second.faults }
+    });
+
+    let sum = |kind| (kind, results.iter().filter_map(|faults| faults.get(kind)).sum::<u64>());
+    let sums = BTreeMap::from(
+        [
+            "exact promotion",
+            "inexact promotion",
+            "copied point",
+            "swept copy of a segment",
+            "swept segment",
+            "cold read",
+            "late request",
+        ]
+        .map(sum),
+    );
+    println!("{} schedules with a promotion: {sums:?}", results.len());
+    assert!(sums.values().all(|sum| *sum > 0) || results.len() < 100);
 }

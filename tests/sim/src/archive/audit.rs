@@ -18,7 +18,9 @@ pub(super) struct Audit {
     /// All points, including the swept ones.
     pub(super) points: Vec<Point>,
     /// For each key, the newest point that needs its object.
-    needed_by: BTreeMap<String, u64>,
+    pub(super) needed_by: BTreeMap<String, u64>,
+    /// The highest horizon of the points of other clusters.
+    pub(super) copied_horizon: u64,
     /// The newest record of each group, with the keys that it needs.
     pub(super) newest: BTreeMap<RaftGroupId, (GroupRecord, BTreeSet<String>)>,
     /// The batches of the segments that were checked, by key.
@@ -29,7 +31,7 @@ pub(super) struct Audit {
 
 impl Audit {
     fn horizon(&self) -> u64 {
-        self.points.last().map_or(0, |point| point.horizon)
+        self.points.last().map_or(self.copied_horizon, |point| point.horizon)
     }
 }
 
@@ -47,6 +49,12 @@ impl World {
             return self.count("point before the horizon");
         }
         let point = read(number);
+        if point.cluster_id != self.cluster_id() {
+            return self.check_copy(&point);
+        }
+        if point.recovery_term > 0 {
+            return self.inherit(point);
+        }
         self.check_succession(&point);
 
         // The metadata says which of the other groups count.
@@ -85,7 +93,7 @@ impl World {
         }
     }
 
-    fn check_group(&mut self, point: &Point, group: RaftGroupId) {
+    pub(super) fn check_group(&mut self, point: &Point, group: RaftGroupId) {
         let record = point.groups[&group.0];
         let known = self.archiving().audit.newest.remove(&group);
         let keys = match known {
@@ -187,7 +195,10 @@ impl World {
         }
 
         let archive = Archive::new(Inspection::of(&self.bucket()));
-        let state = self.oracle().partition(group).expect("it has had records");
+        let Some(state) = self.oracle().partition(group) else {
+            assert!(self.archiving().succession.is_some(), "{group} has had no records");
+            return self.count("swept copy of a segment");
+        };
         let id = at_once(archive.root()).expect("it is whole").map_or(0, |root| root.id);
         let listed =
             at_once(archive.expand(group, state.segments.segments_in(id), state.cut.offset));

@@ -66,15 +66,22 @@ pub(super) struct BucketWeather {
 }
 
 /// The way from a broker to the bucket.
-pub(super) struct Connection(pub(super) Link);
+pub(super) struct Connection {
+    pub(super) link: Link,
+    /// The source of a standby; `None` for the cluster's own bucket.
+    pub(super) source: Option<Bucket>,
+}
 
 impl Connection {
     fn request<T: Send + 'static>(
         &self,
         effect: impl FnOnce(&mut World) -> T + Send + 'static,
     ) -> BoxFuture<'static, Result<T, String>> {
-        let response = self.0.request(move |world, sender| {
-            let (request_ms, response_ms) = world.bucket_delays();
+        let is_source = self.source.is_some();
+        let response = self.link.request(move |world, sender| {
+            let is_away = is_source && world.succession().is_source_away;
+            let (request_ms, response_ms) =
+                if is_away { (None, Err(TRANSIT_MS_MAX)) } else { world.bucket_delays() };
             let now = world.now;
             let wire = &mut world.points().wire;
 
@@ -103,7 +110,12 @@ impl Objects for Connection {
         parts: Vec<Bytes>,
     ) -> BoxFuture<'a, Result<bool, String>> {
         let key = key.to_owned();
-        self.request(move |world| world.create_object(key, parts.concat().into()))
+        let object = Bytes::from(parts.concat());
+        let source = self.source.clone();
+        self.request(move |world| match source {
+            Some(source) => *source.0.lock().objects.entry(key).or_insert(object.clone()) == object,
+            None => world.create_object(key, object),
+        })
     }
 
     fn get<'a>(
@@ -112,18 +124,23 @@ impl Objects for Connection {
         range: Option<Range<u64>>,
     ) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
         let key = key.to_owned();
+        let source = self.source.clone();
         self.request(move |world| {
-            let bucket = world.bucket();
-            bucket.get(&key, range).filter(|_| !bucket.is_lost(&key))
+            let bucket = source.unwrap_or_else(|| world.bucket());
+            let found = bucket.get(&key, range).filter(|_| !bucket.is_lost(&key));
+            world.archiving().read_bytes += found.as_ref().map_or(0, |bytes| bytes.len() as u64);
+            found
         })
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
         let folder = folder.to_owned();
-        self.request(move |world| world.bucket().list(&folder))
+        let source = self.source.clone();
+        self.request(move |world| source.unwrap_or_else(|| world.bucket()).list(&folder))
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        assert!(self.source.is_none(), "a standby deletes {key} in its source");
         let key = key.to_owned();
         self.request(move |world| world.delete_object(&key))
     }

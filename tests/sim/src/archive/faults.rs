@@ -39,10 +39,13 @@ impl World {
             1..=6 => self.archiving().weather.fault_percent = ms % 20,
             7..=8 => self.archiving().consumer_rests_until = self.now + 3 * ms,
             9..=14 => self.fill_disk(),
-            15..=17 if self.compaction.is_some() => match self.topic_spec().local_retention_bytes {
-                0 => self.lose_segment(),
-                _ => self.toggle_compaction(),
-            },
+            15..=17 if self.compaction.is_some() && !self.groups.is_empty() => {
+                match self.topic_spec().local_retention_bytes {
+                    0 if self.archiving().keeps_segments => {}
+                    0 => self.lose_segment(),
+                    _ => self.toggle_compaction(),
+                }
+            }
             18 => {
                 let at = self.any();
                 self.restart_without_archive(at, 2 * ms);

@@ -8,17 +8,22 @@
 //! | `faults.rs` | faults of the bucket, and what makes records cold |
 //! | `audit.rs` | the checks of each creation, deletion and local cut |
 //! | `recovery.rs` | the comparison of each point with what was committed |
+//! | `succession.rs` | standbys, their promotion, and their clients |
+//! | `inheritance.rs` | the checks of copied points and recovered logs |
 
 mod audit;
 mod bucket;
 mod faults;
 mod host;
+mod inheritance;
 pub(crate) mod process;
 mod readers;
 mod recovery;
+mod succession;
 pub(crate) mod tasks;
 
 pub use bucket::Bucket;
+pub use succession::StandbyBucket;
 
 use crate::{Faults, TOPIC, World};
 use audit::Audit;
@@ -46,6 +51,11 @@ pub(crate) struct Archiving {
     off_until: BTreeMap<BrokerId, u64>,
     /// What the archivers have reported as failed.
     failures: Vec<(&'static str, ArchiveError)>,
+    /// `None` unless the cluster began as a standby.
+    succession: Option<succession::Succession>,
+    is_demoted: bool,
+    keeps_segments: bool,
+    read_bytes: u64,
 }
 
 /// Settings with which a few seconds of simulated traffic produce every kind of object.
@@ -92,6 +102,10 @@ impl World {
             consumer_rests_until: 0,
             off_until: BTreeMap::new(),
             failures: Vec::new(),
+            succession: None,
+            is_demoted: false,
+            keeps_segments: false,
+            read_bytes: 0,
         });
         self
     }

@@ -8,7 +8,7 @@ use crate::points::gate::ProcessGate;
 use futures::channel::oneshot;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use weir_archive::archiver::Settings;
+use weir_archive::archiver::{Settings, Standby};
 use weir_archive::{Archive, Archiver, ColdReader, Host as _};
 use weir_core::effects::Reply;
 use weir_core::ids::{BrokerId, Ticket};
@@ -94,9 +94,19 @@ impl World {
         let tasks = Tasks::default();
         let link = tasks.link.clone();
         let host = Arc::new(SimulatedHost::new(id, shards, link.clone(), self.dice.roll(u64::MAX)));
-        let archive = Archive::new(Arc::new(Connection(link.clone())));
+        let connect = |source| Archive::new(Arc::new(Connection { link: link.clone(), source }));
+        let archive = connect(None);
         let gate = ProcessGate::new(shards.count(), &settings.points, self.dice.roll(u64::MAX));
-        let archiver = Arc::new(Archiver::new(host.clone(), archive.clone(), settings));
+
+        let succession = self.archiving.as_ref().and_then(|at| at.succession.as_ref());
+        let standby = succession.map(|at| Standby {
+            source: at.source.clone().map(|source| connect(Some(source))),
+            promotion: at.promotion,
+            replaces: at.replaces.clone(),
+        });
+        let is_demoted = self.archiving.as_ref().is_some_and(|at| at.is_demoted);
+        let archiver = Archiver::new(host.clone(), archive.clone(), settings);
+        let archiver = Arc::new(archiver.with_role(standby, is_demoted));
 
         if let Some(archiving) = &self.archiving {
             let off_ms = archiving.off_until.get(&id).map_or(0, |at| at.saturating_sub(self.now));

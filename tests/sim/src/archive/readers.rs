@@ -44,7 +44,7 @@ impl World {
 
     /// Now and then reads any cold offset at any replica.
     pub(crate) fn browse_cold_records(&mut self) {
-        if self.archiving.is_none() || !self.dice.chance(5) {
+        if self.archiving.is_none() || self.groups.is_empty() || !self.dice.chance(5) {
             return;
         }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use weir_archive::RecoveredGroup;
 use weir_archive::format::{GroupRecord, Point};
 use weir_core::archive::points::verdict::{self, End};
+use weir_core::archive::seed::Seed;
 use weir_core::archive::uploads::ArchivedBatch;
 use weir_core::eraftpb::{Entry, EntryType};
 use weir_core::features::LEVEL_MAX;
@@ -30,7 +31,8 @@ pub(super) struct Recovery {
 impl World {
     /// Checks all points so far. The cluster must have applied their entries since.
     pub(super) fn check_recoveries(&mut self, points: &[Point], recoveries: &[Recovery]) {
-        for point in points {
+        // The first point of a promoted cluster has the metadata of its predecessor.
+        for point in points.iter().filter(|point| point.recovery_term == 0) {
             self.oracle().check(&noted(point), 0);
         }
 
@@ -53,7 +55,7 @@ impl World {
         }
     }
 
-    fn replay(
+    pub(super) fn replay(
         &self,
         group: RaftGroupId,
         machine: &mut Machine,
@@ -74,7 +76,21 @@ impl World {
 
         let is_same = (entry.term, &entry.context) == (committed.term, &committed.context)
             && (entry.data == committed.data || LogBatch::of(entry).is_some_and(is_removed));
+        let is_inherited = self.oracle().inherited_index(group) >= Some(entry.index);
+        let is_same = is_same || is_inherited && self.is_seeded(group, entry, committed);
         assert!(is_same, "a journal has another entry {} of {group}", entry.index);
+    }
+
+    /// A recovered log has no former changes of members, and its downloads have other indexes.
+    fn is_seeded(&self, group: RaftGroupId, entry: &Entry, committed: &Entry) -> bool {
+        let Some(batch) = LogBatch::of(entry) else {
+            return *entry == Seed::journaled(committed.clone());
+        };
+        self.oracle().decided(group, batch.base_offset).first().is_some_and(|decided| {
+            let download = Seed::download(entry.index, decided.clone());
+            let is_removed = self.may_be_emptied(decided) && is_emptied(&batch.data);
+            entry.context == download.context && (entry.data == download.data || is_removed)
+        })
     }
 
     /// Segments go first, because the journaled entries may lack tombstones that they have.
@@ -132,6 +148,11 @@ impl World {
                 expected.batch.data = found.batch.data.clone();
                 expected.is_aborted = found.is_aborted;
             }
+            if self.oracle().inherited_index(group).is_some()
+                && found.batch.data == Seed::download(0, decided.clone()).data
+            {
+                expected.batch.data = found.batch.data.clone();
+            }
             assert_eq!(*found, expected, "the bucket has another batch of {group}");
         }
     }
@@ -157,7 +178,7 @@ fn noted(point: &Point) -> verdict::Point {
 }
 
 /// A partition's state may have two encodings.
-fn is_same(one: &Machine, other: &Machine) -> bool {
+pub(super) fn is_same(one: &Machine, other: &Machine) -> bool {
     let decoded = |machine: &Machine| {
         let state = machine.partition()?;
         PartitionState::decode(&state.encode(), state.next_offset).ok()

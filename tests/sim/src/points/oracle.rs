@@ -20,7 +20,6 @@ use weir_core::machine::coordinator::transactions::requests::TransactionCounts;
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::machine::partition::PartitionState;
 use weir_core::node::Node;
-use weir_core::replica::Replica;
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::{Checkpoint, WriteOp};
 
@@ -55,12 +54,14 @@ struct Log {
     batches: Vec<ArchivedBatch>,
     /// Number of the batches before the stable offset.
     decided: usize,
+    /// The last index that a promoted cluster has from the archive.
+    inherited_index: Option<u64>,
 }
 
 impl Log {
-    fn empty(replica: &Replica) -> Self {
-        let first = Checkpoint { kind: replica.machine().kind().stored(), ..Default::default() };
-        let machine = Machine::decode(replica.id(), Some(&first), LEVEL_MAX).expect("it is empty");
+    fn empty(group: RaftGroupId, like: &Machine) -> Self {
+        let first = Checkpoint { kind: like.kind().stored(), ..Default::default() };
+        let machine = Machine::decode(group, Some(&first), LEVEL_MAX).expect("it is empty");
         Self::of(machine)
     }
 
@@ -70,7 +71,14 @@ impl Log {
             state: machine.encode(),
             ..Default::default()
         };
-        Self { origin, machine, entries: Vec::new(), batches: Vec::new(), decided: 0 }
+        Self {
+            origin,
+            machine,
+            entries: Vec::new(),
+            batches: Vec::new(),
+            decided: 0,
+            inherited_index: None,
+        }
     }
 
     fn next_index(&self) -> u64 {
@@ -152,7 +160,11 @@ impl Oracle {
 
         for replica in node.groups().filter(|replica| replica.applied() >= FIRST_INDEX) {
             let group = replica.id();
-            let log = self.logs.entry(group).or_insert_with(|| Log::empty(replica));
+            let log =
+                self.logs.entry(group).or_insert_with(|| Log::empty(group, replica.machine()));
+            let is_whole = log.inherited_index.is_none_or(|index| index <= replica.last_index());
+            assert!(is_whole || !replica.is_leader(), "{group} is led with a part of its log");
+
             for index in log.next_index()..=replica.applied() {
                 let entries = replica.log().tail().entries(index, index + 1, u64::MAX);
                 let entry = &entries.expect("it was applied in this turn")[0];
@@ -161,6 +173,33 @@ impl Oracle {
                 log.push(entry, written.unwrap_or(self.turn), self.turn);
             }
         }
+    }
+
+    /// Begins a group of a promoted cluster, whose machine is `like` this one, with its entries.
+    pub(crate) fn inherit<'a>(
+        &mut self,
+        group: RaftGroupId,
+        like: &Machine,
+        entries: impl Iterator<Item = &'a Entry>,
+    ) {
+        let mut log = Log::empty(group, like);
+        for entry in entries {
+            assert_eq!(entry.index, log.next_index(), "{group} has uncommitted entries");
+            log.push(entry, 0, self.turn);
+        }
+
+        log.inherited_index = Some(log.next_index() - 1);
+        self.logs.insert(group, log);
+    }
+
+    /// See [`Log::inherited_index`].
+    pub(crate) fn inherited_index(&self, group: RaftGroupId) -> Option<u64> {
+        self.logs.get(&group)?.inherited_index
+    }
+
+    /// All groups that have committed an entry.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = RaftGroupId> {
+        self.logs.keys().copied()
     }
 
     /// The newest metadata.

@@ -88,6 +88,15 @@ impl Ledger {
         self.transactions.len()
     }
 
+    /// Any transaction may have been lost with its cluster.
+    pub(super) fn forget_outcomes(&mut self) {
+        self.seen.clear();
+        for transaction in &mut self.transactions {
+            transaction.outcome = None;
+            transaction.is_prepared = false;
+        }
+    }
+
     pub(super) fn prepared(&mut self, number: usize) {
         self.transactions[number].is_prepared = true;
     }

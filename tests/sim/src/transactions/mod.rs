@@ -40,6 +40,20 @@ impl Transactors {
         self.meta.topics[OUTPUT].groups.iter().copied().map(RaftGroupId)
     }
 
+    /// Starts all producers again, at a promoted cluster.
+    pub(crate) fn restart(&mut self) {
+        self.actors.iter_mut().for_each(Actor::restart);
+        self.delayed.clear();
+        self.reserving.clear();
+        self.is_ending = false;
+    }
+
+    /// The same, if that cluster lacks the last seconds.
+    pub(crate) fn restart_after_loss(&mut self) {
+        self.restart();
+        self.ledger.forget_outcomes();
+    }
+
     fn input(&self) -> RaftGroupId {
         RaftGroupId(self.meta.topics[TOPIC].groups[0])
     }
@@ -89,6 +103,11 @@ impl World {
             is_ending: false,
         });
         world
+    }
+
+    /// Returns true if the cluster has producers with transactions.
+    pub fn has_transactions(&self) -> bool {
+        self.transactors.is_some()
     }
 
     fn transactors(&mut self) -> &mut Transactors {

@@ -27,6 +27,7 @@ mod rollback;
 mod shard_faults;
 mod specs;
 mod staging;
+mod standby;
 mod starvation;
 mod successors;
 mod transactions;

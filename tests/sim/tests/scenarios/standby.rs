@@ -1,0 +1,211 @@
+//! Planned switches, fences, and what a recovery costs. All times are simulated.
+
+use super::*;
+use weir_archive::archiver::{Promotion, Role, Settings};
+use weir_sim::archive::{StandbyBucket, small_settings};
+
+const FOREVER_MS: u64 = 1 << 40;
+
+/// A cluster, and a standby that has followed it for some points.
+fn followed(world: World, bucket: StandbyBucket) -> (World, World) {
+    let mut primary = world.with_archive(small_settings());
+    let mut standby = primary.standby(100, 3, bucket);
+    standby.run_beside(&mut primary, 4_000, Faults::None);
+    (primary, standby)
+}
+
+fn has_final_point(world: &mut World) -> bool {
+    world.archived_points().iter().any(|point| point.is_final)
+}
+
+fn demote(primary: &mut World, standby: &mut World) {
+    primary.set_demoted(true);
+    let is_final = (0..100).any(|_| {
+        standby.run_beside(primary, 100, Faults::None);
+        has_final_point(primary)
+    });
+    assert!(is_final);
+}
+
+fn confirms_publishes(world: &mut World) -> bool {
+    let acknowledged = world.history.acknowledged();
+    world.run(2_000, Faults::None);
+    world.history.acknowledged() > acknowledged
+}
+
+/// Checks that the standby gets all that the primary's clients were told.
+fn finish_switch(mut primary: World, mut standby: World) {
+    standby.await_promotion(&mut primary);
+    standby.run_beside(&mut primary, 3_000, Faults::None);
+    assert_eq!(primary.archive_role(), Some(Role::Fenced));
+
+    standby.take_clients(&mut primary);
+    standby.finish();
+    standby.check_recovered_replicas();
+    if standby.has_transactions() {
+        standby.check_transactions();
+    }
+    standby.check_archive();
+}
+
+#[test]
+fn a_switch_loses_no_record_and_no_transaction_while_leaders_change() {
+    for (seed, bucket) in [(1, StandbyBucket::Own), (2, StandbyBucket::Shared)] {
+        let (mut primary, mut standby) = followed(World::with_transactions(seed, 3), bucket);
+        standby.promote(Promotion::Final, &primary);
+        primary.set_demoted(true);
+
+        for _ in 0..20 {
+            primary.transfer_any_leadership();
+            standby.run_beside(&mut primary, 100, Faults::None);
+        }
+        finish_switch(primary, standby);
+    }
+}
+
+#[test]
+fn a_switch_waits_for_a_broker_that_lags_in_the_metadata() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    let (_, leader) = primary.claims().into_iter().max().unwrap();
+    primary.isolate_metadata(leader, FOREVER_MS);
+    standby.promote(Promotion::Final, &primary);
+    primary.set_demoted(true);
+
+    standby.run_beside(&mut primary, 8_000, Faults::None);
+    assert_eq!(primary.archive_role(), Some(Role::Demoted));
+    assert!(!has_final_point(&mut primary));
+
+    primary.heal();
+    finish_switch(primary, standby);
+}
+
+#[test]
+fn a_switch_waits_for_entries_in_flight() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 2), StandbyBucket::Own);
+    let (_, leader) = primary.claims().into_iter().max().unwrap();
+    let is_follower = |at: &BrokerId| *at != leader && primary.replica(*at).is_some();
+    let follower = primary.brokers().into_iter().find(is_follower).unwrap();
+    primary.lose_acks_of(follower);
+    standby.run_beside(&mut primary, 200, Faults::None);
+
+    standby.promote(Promotion::Final, &primary);
+    primary.set_demoted(true);
+    standby.run_beside(&mut primary, 4_000, Faults::None);
+    assert_eq!(primary.archive_role(), Some(Role::Demoted));
+    assert!(!has_final_point(&mut primary));
+
+    primary.heal();
+    finish_switch(primary, standby);
+}
+
+#[test]
+fn a_running_primary_is_fenced_and_refuses_publishes() {
+    for bucket in [StandbyBucket::Own, StandbyBucket::Shared] {
+        let (mut primary, mut standby) = followed(World::new(1, 3, 3), bucket);
+        standby.promote(Promotion::Exact, &primary);
+        standby.await_promotion(&mut primary);
+        standby.run_beside(&mut primary, 3_000, Faults::None);
+
+        assert_eq!(primary.archive_role(), Some(Role::Fenced));
+        assert!(!confirms_publishes(&mut primary));
+        standby.start_clients(&mut primary);
+        standby.finish();
+        standby.check_archive();
+    }
+}
+
+#[test]
+fn a_primary_whose_bucket_was_away_is_fenced_when_it_returns() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    standby.set_source_away(true);
+    standby.promote(Promotion::Exact, &primary);
+    standby.await_promotion(&mut primary);
+    standby.start_clients(&mut primary);
+    standby.run_beside(&mut primary, 6_000, Faults::None);
+    assert_eq!(primary.archive_role(), Some(Role::Primary));
+
+    standby.set_source_away(false);
+    standby.run_beside(&mut primary, 10_000, Faults::None);
+    assert_eq!(primary.archive_role(), Some(Role::Fenced));
+    assert!(!confirms_publishes(&mut primary));
+    standby.finish();
+    standby.check_archive();
+}
+
+#[test]
+fn only_one_of_two_standbys_gets_the_final_point() {
+    for (seed, bucket) in [(1, StandbyBucket::Own), (2, StandbyBucket::Shared)] {
+        let (mut primary, mut one) = followed(World::new(seed, 3, 3), bucket);
+        demote(&mut primary, &mut one);
+        let mut other = primary.standby(200, 3, bucket);
+
+        for step in 0..500 {
+            if step == 200 {
+                one.promote(Promotion::Final, &primary);
+                other.promote(Promotion::Final, &primary);
+            }
+            one.run_beside(&mut primary, 20, Faults::None);
+            other.run_beside(&mut primary, 20, Faults::None);
+        }
+
+        assert_ne!(one.is_promoted(), other.is_promoted());
+        finish_switch(primary, if one.is_promoted() { one } else { other });
+    }
+}
+
+#[test]
+fn only_one_cluster_serves_if_a_demotion_is_undone_during_the_promotion() {
+    let mut outcomes = BTreeSet::new();
+    for delay_ms in [0, 100, 200, 300, 400, 600, 1_500] {
+        let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+        demote(&mut primary, &mut standby);
+        standby.promote(Promotion::Final, &primary);
+        standby.run_beside(&mut primary, delay_ms, Faults::None);
+        primary.set_demoted(false);
+        standby.run_beside(&mut primary, 5_000, Faults::None);
+
+        assert_ne!(confirms_publishes(&mut primary), standby.is_promoted(), "after {delay_ms} ms");
+        outcomes.insert(standby.is_promoted());
+        if standby.is_promoted() {
+            finish_switch(primary, standby);
+        }
+    }
+    assert_eq!(outcomes.len(), 2, "the same cluster wins each race");
+}
+
+/// Returns the bytes that a recovery reads after `ms` of history, and 300 batches that no segment
+/// has.
+fn recovery_bytes(ms: u64) -> u64 {
+    let settings = Settings { history_ms: FOREVER_MS, ..small_settings() };
+    let mut lost = World::new(1, 3, 3).with_archive(settings);
+    let group = lost.group();
+
+    // The usual producers send message ids, which a partition's state keeps for a time of their own.
+    lost.lull(FOREVER_MS);
+    for _ in 0..ms / 20 {
+        lost.publish_to(group);
+        lost.run(20, Faults::None);
+    }
+    lost.run(4_000, Faults::None);
+
+    lost.change_archive(|settings| settings.limits = Default::default());
+    lost.run(1_000, Faults::None);
+    (0..300).for_each(|_| lost.publish_to(group));
+    lost.run(2_000, Faults::None);
+    lost.destroy();
+
+    let mut recovered = lost.standby(100, 3, StandbyBucket::Shared);
+    recovered.promote(Promotion::Exact, &lost);
+    recovered.await_promotion(&mut lost);
+    recovered.run(5_000, Faults::None);
+    assert!(recovered.is_led("default/t"));
+    recovered.check_recovered_replicas();
+    recovered.bucket_read_bytes()
+}
+
+#[test]
+fn ten_times_the_history_reads_about_as_much_in_a_recovery() {
+    let (short, long) = (recovery_bytes(4_000), recovery_bytes(40_000));
+    println!("{short} and {long} bytes");
+    assert!(long * 10 <= short * 12);
+}

@@ -9,6 +9,7 @@ use weir_archive::Archive;
 use weir_archive::format::{Point, point_key, segment_key};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
+use weir_core::machine::metadata::state::TopicSpec;
 
 /// The entries that the predecessor of a cluster has committed, by group and index.
 #[derive(Default)]
@@ -105,8 +106,11 @@ impl World {
             self.replay(group, &mut machine, index + 1..=replica.applied());
             assert!(is_same(&machine, replica.machine()), "a replica has another state of {group}");
 
+            // A topic with a local retention had cold records before it was compacted.
+            let is_local =
+                |spec: &TopicSpec| !spec.may_leave_disks() && spec.local_retention_bytes == 0;
             let topic = meta.topics.values().find(|topic| topic.groups.contains(&group.0));
-            if topic.is_some_and(|topic| !topic.spec.may_leave_disks()) {
+            if topic.is_some_and(|topic| is_local(&topic.spec)) {
                 let tail = replica.log().tail();
                 assert!(tail.local_start() <= tail.start_offset(), "{group} is not on the disk");
             }

@@ -41,6 +41,8 @@ pub(super) struct Transaction {
     pub(super) commits: bool,
     /// Whether its half message is known to be stored.
     pub(super) is_prepared: bool,
+    /// Whether it began in a cluster that was recovered from an earlier point.
+    pub(super) may_be_lost: bool,
     /// Whether a request to commit it was sent.
     may_be_committed: bool,
     /// True if it is known to be committed.
@@ -60,6 +62,7 @@ impl Transaction {
             producer,
             commits,
             is_prepared: false,
+            may_be_lost: false,
             may_be_committed: false,
             outcome: None,
         }
@@ -93,7 +96,7 @@ impl Ledger {
         self.seen.clear();
         for transaction in &mut self.transactions {
             transaction.outcome = None;
-            transaction.is_prepared = false;
+            transaction.may_be_lost = true;
         }
     }
 

@@ -43,7 +43,8 @@ impl World {
             let is_committed = committed.contains(&number);
             ledger.conclude(number, is_committed);
             let one = ledger.get(number);
-            assert!(!one.is_prepared || one.commits == is_committed, "{number} is lost: {one:?}");
+            let is_stored = one.is_prepared && (is_committed || !one.may_be_lost);
+            assert!(!is_stored || one.commits == is_committed, "{number} is lost: {one:?}");
             counts.entry(one.name).or_default()[usize::from(!is_committed)] += 1;
         }
         counts

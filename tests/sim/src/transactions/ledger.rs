@@ -41,6 +41,8 @@ pub(super) struct Transaction {
     pub(super) commits: bool,
     /// Whether its half message is known to be stored.
     pub(super) is_prepared: bool,
+    /// Whether it began in a cluster that was recovered from an earlier point.
+    pub(super) may_be_lost: bool,
     /// Whether a request to commit it was sent.
     may_be_committed: bool,
     /// True if it is known to be committed.
@@ -60,6 +62,7 @@ impl Transaction {
             producer,
             commits,
             is_prepared: false,
+            may_be_lost: false,
             may_be_committed: false,
             outcome: None,
         }
@@ -86,6 +89,15 @@ impl Ledger {
 
     pub(super) fn len(&self) -> usize {
         self.transactions.len()
+    }
+
+    /// Any transaction may have been lost with its cluster.
+    pub(super) fn forget_outcomes(&mut self) {
+        self.seen.clear();
+        for transaction in &mut self.transactions {
+            transaction.outcome = None;
+            transaction.may_be_lost = true;
+        }
     }
 
     pub(super) fn prepared(&mut self, number: usize) {

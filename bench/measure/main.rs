@@ -1,6 +1,7 @@
 //! The program behind `make bench`. Each measurement prints a table. Those that
 //! docs/performance.md shows are also recorded in `bench/figures.yaml`.
 
+mod archive;
 mod backup;
 #[cfg(test)]
 mod chart;
@@ -104,6 +105,8 @@ enum Measurement {
     Console,
     /// Start of a broker with 10 GiB of data
     Restart,
+    /// Processor time and latency of publishing with an archive, and without
+    Archive,
     /// Backup and restore, beside reading and publishing
     Backup,
     /// Memory, processor time and disk space of compaction
@@ -182,6 +185,7 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::Idle => costs::of_idle_partitions(),
         Measurement::Topics => topics::scrape(load),
         Measurement::Console => console::pages(load),
+        Measurement::Archive => archive::compare(load),
         Measurement::Backup => table::in_turns(load.rounds, &["Weir"], |_| backup::figures(load)),
         Measurement::Restart => costs::of_restart(),
         Measurement::Compaction => of_test(

@@ -7,15 +7,18 @@ use crate::format::{
 use crate::{ArchiveError, Objects};
 use bytes::Bytes;
 use prost::Message;
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use weir_core::archive::segments::Segment;
 use weir_core::archive::takeover::RecoveredGroup;
 use weir_core::archive::uploads::ArchivedBatch;
+use weir_core::batch::{is_transactional, without_records};
 use weir_core::eraftpb::{Entry, EntryType};
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::Machine;
+use weir_core::replica::tail::LogBatch;
 use weir_core::storage::{Checkpoint, StoreError};
 
 /// The objects of one archive. Clones share the connection.
@@ -74,13 +77,13 @@ impl Archive {
 
         let damaged = |what: &str| ArchiveError::damaged(&record.last.journal.key(), what);
         let entries = pieces.into_iter().rev().flatten().map(|stored| stored.into_entry());
-        let entries: Vec<Entry> =
+        let mut entries: Vec<Entry> =
             entries.collect::<Option<_>>().ok_or_else(|| damaged("an entry has no type"))?;
         if !entries.iter().map(|entry| entry.index).eq(base.index + 1..=record.chain.index) {
             return Err(damaged(&format!("the entries of group {group} have a gap")));
         }
 
-        let machine = replay(group, &base, &entries).map_err(|error| match error {
+        let machine = replay(group, &base, &mut entries).map_err(|error| match error {
             StoreError::Unsupported(record) => {
                 ArchiveError::Unsupported(format!("group {group}: {}", record.reason))
             }
@@ -90,14 +93,43 @@ impl Archive {
     }
 }
 
-fn replay(group: RaftGroupId, base: &Checkpoint, entries: &[Entry]) -> Result<Machine, StoreError> {
+/// Also empties the aborted batches that the state has forgotten. The replicas have emptied them,
+/// but an earlier journal has their records.
+fn replay(
+    group: RaftGroupId,
+    base: &Checkpoint,
+    entries: &mut [Entry],
+) -> Result<Machine, StoreError> {
     let mut machine = Machine::decode(group, Some(base), LEVEL_MAX)?;
-    for entry in entries.iter().filter(|entry| entry.entry_type == EntryType::EntryNormal) {
+    let mut undecided = VecDeque::<(LogBatch, &mut Entry)>::new();
+    let mut aborted = Vec::new();
+    for entry in entries.iter_mut().filter(|entry| entry.entry_type == EntryType::EntryNormal) {
         let index = entry.index;
         let unsupported = |reason| weir_core::features::Unsupported { group, index, reason };
         machine.apply(entry, LEVEL_MAX).map_err(unsupported)?;
+
+        let Some(state) = machine.partition() else { continue };
+        if let Some(batch) = LogBatch::of(entry).filter(|batch| is_transactional(&batch.data)) {
+            undecided.push_back((batch, entry));
+        }
+        let stable_offset = state.stable_offset();
+        while let Some(decided) = undecided.pop_front_if(|(at, _)| at.end_offset() <= stable_offset)
+        {
+            if is_hidden(&machine, &decided.0) {
+                aborted.push(decided);
+            }
+        }
+    }
+
+    for (batch, entry) in aborted.into_iter().filter(|(batch, _)| !is_hidden(&machine, batch)) {
+        entry.data = without_records(&batch.data).unwrap_or(batch.data);
     }
     Ok(machine)
+}
+
+fn is_hidden(machine: &Machine, batch: &LogBatch) -> bool {
+    let aborted = machine.partition().map(|state| state.transactions.aborted());
+    aborted.is_some_and(|ranges| ranges.hides(batch.base_offset, batch.end_offset()))
 }
 
 /// Segments.

@@ -308,7 +308,7 @@ pub fn emptied(count: u32) -> Bytes {
 
 /// Removes the records of a batch without decoding them. Its header still has the same effect on a
 /// partition. Returns `None` if it has no records.
-pub(crate) fn without_records(batch: &[u8]) -> Option<Bytes> {
+pub fn without_records(batch: &[u8]) -> Option<Bytes> {
     let (header, _) = batch.split_at_checked(HEADER_BYTES).filter(|(_, rest)| !rest.is_empty())?;
     let mut out = header.to_vec();
     out[8..12].copy_from_slice(&(HEADER_BYTES as i32 - 12).to_be_bytes());

@@ -568,17 +568,26 @@ fn replace(mut primary: World, faults: Faults, seed: u64, generation: u64) -> Wo
     standby
 }
 
+fn run_with_promotion(seed: u64) -> World {
+    let (mut first, faults) = archived(seed);
+    first.keep_segments();
+
+    let second = replace(first, faults, seed, 2);
+    if seed % 3 == 1 { replace(second, Faults::Crashes, seed, 3) } else { second }
+}
+
+#[test]
+fn no_deleted_key_returns_in_a_promoted_cluster() {
+    for seed in [103, 118] {
+        assert!(catch_unwind(|| run_with_promotion(seed).trace).is_ok(), "seed {seed}");
+    }
+}
+
 /// Has a tenth as many schedules as the test of records, or `PROMOTION_RUNS`.
 #[test]
 fn a_promoted_cluster_has_all_that_its_point_had_whatever_breaks() {
     let count = number("PROMOTION_RUNS").unwrap_or(runs().div_ceil(10));
-    let results = schedules(count, |seed| {
-        let (mut first, faults) = archived(seed);
-        first.keep_segments();
-
-        let second = replace(first, faults, seed, 2);
-        if seed % 3 == 1 { replace(second, Faults::Crashes, seed, 3).faults } else { second.faults }
-    });
+    let results = schedules(count, |seed| run_with_promotion(seed).faults);
 
     let sum = |kind| (kind, results.iter().filter_map(|faults| faults.get(kind)).sum::<u64>());
     let sums = BTreeMap::from(

@@ -14,6 +14,7 @@ use weir_core::entry::entry_bytes;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::RaftGroupId;
 use weir_core::node::Node;
+use weir_core::replica::tail::LogBatch;
 
 /// Time between two searches for replicas that wait.
 const SEARCH_MS: u64 = 1_000;
@@ -67,12 +68,14 @@ impl Archiver {
     async fn seed(&self, seed: Seed, point: &Point) -> Result<(), ArchiveError> {
         let missing = || ArchiveError::damaged(&point_key(point.number), "it lacks a partition");
         let record = point.groups.get(&seed.group.0).ok_or_else(missing)?;
-        let (group, _memory) = self.read_group(seed.group, record).await?;
+        let (mut group, _memory) = self.read_group(seed.group, record).await?;
+        self.restore_tombstones(seed.group, &mut group).await?;
         let seed = Arc::new(seed);
 
         // Only a first pass finds the number of the batches, and thus their indexes.
         let (mut first, mut count) = (None, 0);
-        let mut downloads = Downloads::of(self, seed.group, &group).await?;
+        let mut downloads =
+            Downloads::of(self, seed.group, &group, Seed::downloads(&group)).await?;
         while let Some(batches) = downloads.next().await? {
             count += batches.len() as u64;
             first = first.or_else(|| batches.into_iter().next().map(|archived| archived.batch));
@@ -85,7 +88,8 @@ impl Archiver {
             return Ok(());
         }
 
-        let mut downloads = Downloads::of(self, seed.group, &group).await?;
+        let mut downloads =
+            Downloads::of(self, seed.group, &group, Seed::downloads(&group)).await?;
         while let Some(batches) = downloads.next().await? {
             let placed = batches.into_iter().zip(&mut indexes);
             let entries = placed.map(|(batch, index)| Seed::download(index, batch)).collect();
@@ -99,6 +103,27 @@ impl Archiver {
             self.give(&seed, SeedPart::Entries(entries)).await?;
         }
         self.give(&seed, SeedPart::Entries(last_entries)).await.map(drop)
+    }
+
+    /// See [`Seed::replacements`].
+    async fn restore_tombstones(
+        &self,
+        id: RaftGroupId,
+        group: &mut RecoveredGroup,
+    ) -> Result<(), ArchiveError> {
+        let mut downloads = Downloads::of(self, id, group, Seed::replacements(group)).await?;
+        let mut entries = group.entries.iter_mut();
+        while let Some(batches) = downloads.next().await? {
+            for archived in batches {
+                let offset = Some(archived.batch.base_offset);
+                let is_same =
+                    |entry: &&mut Entry| LogBatch::of(entry).map(|at| at.base_offset) == offset;
+                if let Some(entry) = entries.find(is_same) {
+                    Seed::replace(entry, &archived);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns false if the replica needs nothing more.
@@ -131,7 +156,7 @@ fn in_parts(entries: impl Iterator<Item = Entry>, part_bytes: u64) -> Vec<Vec<En
     parts
 }
 
-/// Reads the batches before the base of a partition that must be on the disks.
+/// Reads a range of a partition's batches from its segments.
 struct Downloads<'a> {
     archiver: &'a Archiver,
     group: RaftGroupId,
@@ -146,8 +171,8 @@ impl<'a> Downloads<'a> {
         archiver: &'a Archiver,
         group: RaftGroupId,
         recovered: &RecoveredGroup,
+        offsets: Range<u64>,
     ) -> Result<Self, ArchiveError> {
-        let offsets = Seed::downloads(recovered);
         let state = recovered.machine.partition().filter(|_| !offsets.is_empty());
         let listed = state.map_or(&[][..], |state| state.segments.segments());
 

@@ -56,6 +56,29 @@ impl Seed {
         }
     }
 
+    /// Returns the offsets after the base whose batches are taken from the segments too. A journal
+    /// may lack a tombstone there, while an earlier segment has the record that it deletes.
+    pub fn replacements(group: &RecoveredGroup) -> Range<u64> {
+        let start = group.base.next_offset;
+        let end = group.machine.partition().map_or(0, |at| at.compaction.tombstones.next_offset);
+        start..end.max(start)
+    }
+
+    /// Gives a journaled entry the records of the same batch in a segment. Its effect on the state
+    /// remains, so an entry that was itself a download still names no producer.
+    pub fn replace(entry: &mut Entry, archived: &ArchivedBatch) {
+        if archived.is_aborted {
+            return;
+        }
+
+        let data = &archived.batch.data;
+        let is_anonymous = without_producer(&entry.data) == entry.data;
+        let data = if is_anonymous { without_producer(data) } else { data.clone() };
+        if data != entry.data {
+            entry.data = data;
+        }
+    }
+
     /// Returns the first checkpoint. If there are downloads, it is given the first of their batches
     /// and their number. These take the indexes just before the base, so that no later cut, which
     /// names an index of the original log, removes a record too early.

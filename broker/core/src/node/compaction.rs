@@ -42,7 +42,9 @@ impl Node {
         let mut ready = in_turn.filter(|(_, compacted)| compacted.paused_until <= self.ticks);
         let plan = ready.find_map(|(id, compacted)| {
             let elsewhere = compacted.reports.values().max().filter(|_| self.disk.is_low());
-            self.groups.get_mut(id)?.plan_pass(elsewhere.copied().unwrap_or(0), &mut self.ops)
+            let elsewhere = elsewhere.copied().unwrap_or(0);
+            let recovery = self.meta.recovery.filter(|_| self.meta.is_recovered(*id));
+            self.groups.get_mut(id)?.plan_pass(elsewhere, recovery.map(|at| at.term), &mut self.ops)
         })?;
         self.cleaner.last_group = plan.group;
         Some(plan)

@@ -67,22 +67,36 @@ impl Replica {
 
     /// Prepares a pass if the limits allow more than the last one has done. The offset up to which
     /// another replica has cleaned proves a limit that this one may not have received yet.
+    /// `recovery_term` is set for a group that began with its log in the archive.
     pub(crate) fn plan_pass(
         &mut self,
         cleaned_elsewhere: u64,
+        recovery_term: Option<u64>,
         ops: &mut Vec<WriteOp>,
     ) -> Option<PassPlan> {
         let CompactionLimits { records, tombstones } = self.compaction_limits();
         let proved = cleaned_elsewhere.min(self.machine().partition()?.stable_offset());
         let end = records.offset.max(proved).max(self.cleaned_offset());
 
+        let is_own = recovery_term.is_none_or(|term| self.has_tombstone_limit_since(term));
+        let tombstones_end = if is_own { tombstones.offset } else { 0 };
+
         let first_tombstone = self.applied.cleaned.as_ref().and_then(|c| c.first_tombstone);
         let is_due = end > self.cleaned_offset()
-            || first_tombstone.is_some_and(|offset| offset < tombstones.offset);
+            || first_tombstone.is_some_and(|offset| offset < tombstones_end);
         if !is_due {
             return None;
         }
-        Some(PassPlan { tombstones_end: tombstones.offset, ..self.plan_until(end, ops)? })
+        Some(PassPlan { tombstones_end, ..self.plan_until(end, ops)? })
+    }
+
+    /// Returns true if the limit of tombstones was announced in this term or later: it has passed a
+    /// checkpoint of such a term. A recovered limit proves nothing about the present replicas,
+    /// because the archive gives them records that the lost ones had removed.
+    fn has_tombstone_limit_since(&self, term: u64) -> bool {
+        let announced = self.compaction_limits().tombstones.next_offset;
+        let passed = self.log().checkpoints().iter().rfind(|c| c.next_offset <= announced);
+        passed.is_some_and(|c| raft::Storage::term(self.log(), c.index).is_ok_and(|at| at >= term))
     }
 
     /// Prepares a pass over the records before `end`. All entries that it reads are applied and in

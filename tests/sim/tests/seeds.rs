@@ -577,9 +577,13 @@ fn run_with_promotion(seed: u64) -> World {
 }
 
 #[test]
-fn no_deleted_key_returns_in_a_promoted_cluster() {
-    for seed in [103, 118] {
-        assert!(catch_unwind(|| run_with_promotion(seed).trace).is_ok(), "seed {seed}");
+fn promotions_that_found_something_pass() {
+    let found = [
+        (118, "a tombstone was removed while a replica had its key from the archive"),
+        (180, "the steps of transactions took offsets after the final point"),
+    ];
+    for (seed, what) in found {
+        assert!(catch_unwind(|| run_with_promotion(seed).trace).is_ok(), "seed {seed}: {what}");
     }
 }
 

@@ -96,7 +96,7 @@ impl Replica {
     fn has_tombstone_limit_since(&self, term: u64) -> bool {
         let announced = self.compaction_limits().tombstones.next_offset;
         let passed = self.log().checkpoints().iter().rfind(|c| c.next_offset <= announced);
-        passed.is_some_and(|c| raft::Storage::term(self.log(), c.index).is_ok_and(|at| at >= term))
+        passed.is_some_and(|c| c.term >= term)
     }
 
     /// Prepares a pass over the records before `end`. All entries that it reads are applied and in

@@ -142,7 +142,12 @@ impl Replica {
     /// Returns true if all entries are committed, and no request waits to propose one.
     pub(crate) fn has_nothing_in_flight(&self) -> bool {
         let coordinator = self.current_lead().and_then(|lead| lead.coordinator.as_ref());
+        // A successor would append these steps in another order than readers have seen here.
+        let state = self.machine().coordinator();
         self.committed() == self.last_index()
+            && state.is_none_or(|state| {
+                self.applied() == self.committed() && !state.transactions.has_unconfirmed_steps()
+            })
             && coordinator.is_none_or(|leader| leader.transactions.waiting().next().is_none())
     }
 

@@ -16,6 +16,8 @@ use std::sync::Arc;
 pub struct CheckpointInfo {
     /// Raft index.
     pub index: u64,
+    /// Term of the entry at that index.
+    pub term: u64,
     /// High watermark at that index.
     pub next_offset: u64,
     /// Bytes of log up to and including that index.
@@ -30,6 +32,7 @@ impl From<&Checkpoint> for CheckpointInfo {
     fn from(c: &Checkpoint) -> Self {
         Self {
             index: c.index,
+            term: c.term,
             next_offset: c.next_offset,
             log_bytes: c.log_bytes,
             append_time_ms: c.append_time_ms,

@@ -96,6 +96,7 @@ mod tests {
     fn points() -> Vec<CheckpointInfo> {
         let point = |i: u64| CheckpointInfo {
             index: i * 10,
+            term: 1,
             next_offset: i * 100,
             log_bytes: i * 1000,
             append_time_ms: i * 60_000,

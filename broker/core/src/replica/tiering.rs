@@ -87,8 +87,14 @@ impl Replica {
 
         let start_of = |extent: Extent| {
             let (index, next_offset) = (extent.start, extent.start);
-            let point =
-                CheckpointInfo { index, next_offset, log_bytes, append_time_ms, state_bytes: 0 };
+            let point = CheckpointInfo {
+                index,
+                term: 0,
+                next_offset,
+                log_bytes,
+                append_time_ms,
+                state_bytes: 0,
+            };
             log_bytes += cold_bytes(extent);
             append_time_ms = append_time_ms.max(extent.last_time_ms);
             point

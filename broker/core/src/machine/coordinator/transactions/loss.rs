@@ -12,6 +12,11 @@ impl TransactionTable {
         steps.filter(|step| step.kind() == StepKind::End && step.commits).cloned().collect()
     }
 
+    /// Returns true if a participant may still lack a step.
+    pub(crate) fn has_unconfirmed_steps(&self) -> bool {
+        self.channels.values().flatten().next().is_some()
+    }
+
     /// Returns the updates that give every transactional id to a native producer that does not
     /// exist. This aborts open transactions, and fences the producers of all protocols. The next
     /// steps are numbered above `epoch`. Half messages stay as they are.

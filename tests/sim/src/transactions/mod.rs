@@ -17,13 +17,14 @@ mod verdict;
 #[cfg(test)]
 mod tests;
 
-use crate::state::Asked;
+use crate::state::{Asked, Hasher};
 use crate::{Faults, PARTITIONS, TOPIC, World, first_state, placed, small_limits};
 use ledger::Ledger;
 use requests::{GROUP, INPUT, Kind, OUTPUT, Request, Sent, Wish};
 use state::{Actor, Transactors};
 use std::collections::BTreeSet;
 use weir_core::batch::BatchHeader;
+use weir_core::compaction::Pass;
 use weir_core::effects::Reply;
 use weir_core::entry::{Control, Reservation};
 use weir_core::features::LEVEL_MAX;
@@ -108,6 +109,18 @@ impl World {
     /// Returns true if the cluster has producers with transactions.
     pub fn has_transactions(&self) -> bool {
         self.transactors.is_some()
+    }
+
+    /// Runs a pass at a broker, if one is due. A crash may still lose its writes.
+    pub fn empty_aborted(&mut self, at: BrokerId) -> Option<()> {
+        let host = self.hosts.get_mut(&at)?;
+        let store = host.store.clone();
+        let (plan, node) = host.inputs().find_map(|node| Some((node.plan_pass()?, node)))?;
+        let mut pass = Pass::new(plan, weir_records::retain, Hasher::default());
+        loop {
+            let step = pass.step(&*store);
+            pass.skip_to(node.rewrite(step)?);
+        }
     }
 
     fn transactors(&mut self) -> &mut Transactors {

@@ -1,21 +1,8 @@
 //! Replicas that empty their aborted batches at different times.
 
 use super::*;
-use weir_core::compaction::Pass;
 
 impl World {
-    /// Runs a pass at a broker, if one is due. A crash may still lose its writes.
-    fn empty_aborted(&mut self, at: BrokerId) -> Option<()> {
-        let host = self.hosts.get_mut(&at)?;
-        let store = host.store.clone();
-        let (plan, node) = host.inputs().find_map(|node| Some((node.plan_pass()?, node)))?;
-        let mut pass = Pass::new(plan, weir_records::retain, std::hash::RandomState::new());
-        loop {
-            let step = pass.step(&*store);
-            pass.skip_to(node.rewrite(step)?);
-        }
-    }
-
     /// Compares what a replica shows with the ledger. Counts the aborted batches that it has forgotten.
     fn check_replica(&mut self, at: BrokerId, id: RaftGroupId) -> usize {
         let batches = self.visible(at, id, 0);

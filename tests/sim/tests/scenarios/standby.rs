@@ -173,6 +173,32 @@ fn only_one_cluster_serves_if_a_demotion_is_undone_during_the_promotion() {
     assert_eq!(outcomes.len(), 2, "the same cluster wins each race");
 }
 
+#[test]
+fn no_aborted_batch_returns_from_a_journal_after_its_partition_has_forgotten_it() {
+    let settings = Settings { limits: Default::default(), ..small_settings() };
+    let mut lost = World::with_transactions(1, 3).with_archive(settings);
+    for at in lost.brokers().into_iter().cycle().take(30) {
+        lost.run(400, Faults::None);
+        lost.empty_aborted(at);
+    }
+    lost.run(2_000, Faults::None);
+
+    let groups = lost.core(BrokerId(1), METADATA_GROUP).unwrap().metadata().groups.keys();
+    let state = |id: &u64| {
+        let group = RaftGroupId(*id);
+        lost.core(BrokerId(1), group)?.group(group)?.machine().partition()
+    };
+    assert!(groups.filter_map(state).any(|state| state.emptied_offset > 0));
+    lost.destroy();
+
+    let mut recovered = lost.standby(100, 3, StandbyBucket::Shared);
+    recovered.promote(Promotion::Exact, &lost);
+    recovered.await_promotion(&mut lost);
+    recovered.start_clients(&mut lost);
+    recovered.finish();
+    assert!(!recovered.check_transactions().is_empty());
+}
+
 /// Returns the bytes that a recovery reads after `ms` of history, and 300 batches that no segment
 /// has.
 fn recovery_bytes(ms: u64) -> u64 {

@@ -119,8 +119,10 @@ async fn a_deleted_topic_returns_from_an_earlier_point_with_all_its_positions() 
     archived.abort_transaction().await;
     weir(cluster, &["group", "reset", "billing", "--topic", "t", "--to", "latest"]);
     archived.fill_segments().await;
-    good(cluster, &["publish", "t", "--partition", "0", "--delay", "1h"], "cancelled\nkept\n");
-    weir(cluster, &["scheduled", "cancel", "t", "0", "0"]);
+    good(cluster, &["publish", "t", "--delay", "1h"], "cancelled\nkept\n");
+    let first = &json_of(cluster, "scheduled list t")[0];
+    let [partition, offset] = ["partition", "offset"].map(|field| first[field].to_string());
+    weir(cluster, &["scheduled", "cancel", "t", &partition, &offset]);
     let point = archived.next_point().await;
 
     let positions = || {

@@ -5,7 +5,7 @@ mod commands;
 
 pub(crate) use commands::{restore, run};
 
-use crate::{args, backup};
+use crate::args;
 use clap::{Args, Subcommand};
 use weir_backup::Location;
 
@@ -19,7 +19,7 @@ pub(crate) enum Archive {
         /// The archive: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or a folder.
         url: Location,
         /// List the points before and after this time, such as 2026-01-31T08:00:00Z.
-        #[arg(long, value_name = "TIME", value_parser = backup::time)]
+        #[arg(long, value_name = "TIME", value_parser = args::time)]
         around: Option<u64>,
         /// Limit of the listed points.
         #[arg(long, default_value = "10", value_parser = args::number::<usize>(1..=1_000_000))]

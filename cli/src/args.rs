@@ -205,6 +205,16 @@ pub(crate) fn header(text: OsString) -> Result<Header, String> {
     Ok((name, Some(Bytes::copy_from_slice(&bytes[at + 1..]))))
 }
 
+pub(crate) fn time(text: &str) -> Result<u64, String> {
+    match position(text) {
+        Ok(From::Time(ms)) => Ok(ms),
+        _ => {
+            Err("use a time with its zone, such as 2026-01-31T08:00:00Z, or ms since the epoch"
+                .into())
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

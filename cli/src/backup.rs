@@ -13,7 +13,6 @@ use weir_admin::words;
 use weir_backup::format::{LogId, Topic};
 use weir_backup::{BackupOptions, Contents, Extent, Location, Observer, RestoreOptions, Summary};
 use weir_client::Client;
-use weir_client::consumer::From;
 
 #[derive(Args)]
 #[command(
@@ -85,11 +84,11 @@ pub(crate) struct Restore {
     new_name: Option<String>,
     /// Leave out the records and transactions that were committed after this time, such as
     /// 2026-01-31T08:00:00Z.
-    #[arg(long, value_name = "TIME", value_parser = time)]
+    #[arg(long, value_name = "TIME", value_parser = args::time)]
     until: Option<u64>,
     /// As --until, but with the topics and positions of the last backup before this time. Topics that
     /// the next backup adds are restored, too. With --archive, it chooses the last point up to this time.
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "until")]
+    #[arg(long, value_name = "TIME", value_parser = args::time, conflicts_with = "until")]
     as_of: Option<u64>,
     /// Replicas of the topics that the restore creates. Default: as in the backup.
     #[arg(long, value_parser = replicas)]
@@ -107,16 +106,6 @@ fn topics(text: &str) -> Result<String, String> {
     let (namespace, words) = text.split_at(text.find('/').map_or(0, |slash| slash + 1));
     let example = words.split('.').map(word).collect::<Vec<_>>().join(".");
     args::name(&format!("{namespace}{example}")).map(|_| text.to_owned())
-}
-
-pub(crate) fn time(text: &str) -> Result<u64, String> {
-    match args::position(text) {
-        Ok(From::Time(ms)) => Ok(ms),
-        _ => {
-            Err("use a time with its zone, such as 2026-01-31T08:00:00Z, or ms since the epoch"
-                .into())
-        }
-    }
 }
 
 fn replicas(text: &str) -> Result<u32, String> {

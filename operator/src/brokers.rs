@@ -20,6 +20,9 @@ use weir_proto::v1::security_client::SecurityClient;
 use weir_proto::{pages, v1};
 use weir_tls::internal::MemberIdentity;
 
+/// Reason with which the brokers of a standby, demoted or fenced cluster refuse a call.
+pub(crate) const STANDBY: &str = "STANDBY";
+
 /// Timeout for one page of a broker's partitions, and for its security report.
 const DESCRIBE_MAX: Duration = Duration::from_secs(2);
 /// Time within which brokers put a stored policy in force.
@@ -195,7 +198,7 @@ fn refused(address: &str, status: Status) -> BrokerError {
     let transient =
         [Code::Unavailable, Code::Unknown, Code::Cancelled, Code::DeadlineExceeded, Code::Aborted];
     let reason = status.get_details_error_info().map_or(String::new(), |i| i.reason);
-    if transient.contains(&status.code()) && reason != crate::standby::REFUSAL {
+    if transient.contains(&status.code()) && reason != STANDBY {
         return unreachable(address, status.message());
     }
     if reason == "NOT_LEADER" || reason == "OVERLOADED" || status.code() == Code::Internal {

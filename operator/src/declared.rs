@@ -570,7 +570,9 @@ pub(crate) fn blocked(error: BrokerError) -> Blocked {
         }
         BrokerError::Refused { reason, .. } if reason == "DENIED" => Reason::AccessDenied,
         BrokerError::Refused { reason, .. } if reason == "SUBSCRIPTION_EXPIRED" => Reason::Expired,
-        BrokerError::Refused { reason, .. } if reason == standby::REFUSAL => Reason::ClusterStandby,
+        BrokerError::Refused { reason, .. } if reason == crate::brokers::STANDBY => {
+            Reason::ClusterStandby
+        }
         BrokerError::Refused { .. } => Reason::Refused,
     };
     Blocked { reason, message: error.to_string() }

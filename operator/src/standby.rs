@@ -6,9 +6,6 @@ use kube::ResourceExt as _;
 use weir_crds::StreamCluster;
 use weir_proto::v1::{self, ArchiveRole, ArchiveState};
 
-/// Reason with which the brokers of a standby, demoted or fenced cluster refuse a call.
-pub(crate) const REFUSAL: &str = "STANDBY";
-
 /// Checks that a cluster is a primary.
 pub(crate) fn check_primary(
     cluster: &StreamCluster,

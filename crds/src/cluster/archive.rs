@@ -2,7 +2,6 @@
 
 use super::StreamClusterSpec;
 use super::metadata::check_map;
-use super::standby::StandbySource;
 use super::template::CONTAINER;
 use crate::wire::{Invalid, invalid};
 use crate::{DURATION_PATTERN, VALUE_CHARS_MAX};
@@ -114,11 +113,6 @@ fn items(list: Option<&Value>) -> impl Iterator<Item = &Value> {
 }
 
 impl StreamClusterSpec {
-    /// Returns the archive of another cluster that this one follows.
-    pub fn standby_source(&self) -> Option<&StandbySource> {
-        self.standby.as_ref()?.source.as_ref()
-    }
-
     /// Refuses an archive or a source in a folder for which `template` mounts no volume. A broker's
     /// own volume would be lost with the broker.
     pub fn validate_archive_volume(&self) -> Result<(), Invalid> {

@@ -1,5 +1,6 @@
 //! The archive that a StreamCluster follows or recovers from, and its promotion.
 
+use super::StreamClusterSpec;
 use super::archive::{SECRET_NAME_PATTERN, url_rule};
 use crate::wire::{Invalid, invalid};
 use kube::KubeSchema;
@@ -84,6 +85,13 @@ impl Standby {
             promote: self.promote.as_ref().map(Promote::promotion).transpose()?,
             replaces: self.replaces.clone(),
         })
+    }
+}
+
+impl StreamClusterSpec {
+    /// Returns the archive of another cluster that this one follows.
+    pub fn standby_source(&self) -> Option<&StandbySource> {
+        self.standby.as_ref()?.source.as_ref()
     }
 }
 

@@ -1,16 +1,14 @@
 //! Reads of cold records, which have left the disks for the archive. The server provides the bucket.
 
+pub use super::cold_store::{ColdRecords, ColdStore, Selects};
+
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::runtime::clock;
 use crate::runtime::view::PartitionReader;
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
-use std::sync::Arc;
 use std::time::Duration;
-use weir_core::archive::segments::{Extent, SegmentList};
-use weir_core::archive::uploads::ArchivedBatch;
-use weir_core::ids::RaftGroupId;
+use weir_core::archive::segments::Extent;
 use weir_core::node::Node;
 use weir_core::node::tiering::ColdStart;
 use weir_core::replica::tail::LogBatch;
@@ -21,44 +19,6 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const STARTS_INTERVAL: Duration = Duration::from_millis(250);
 /// Positions that are searched at the same time.
 const PARALLEL_STARTS_MAX: usize = 8;
-
-/// The cold records of a partition, from an offset on.
-pub struct ColdRecords {
-    /// Raft group of the partition.
-    pub group: RaftGroupId,
-    /// The segments that have them.
-    pub segments: Arc<SegmentList>,
-    /// The offset, which is not before the start of the log.
-    pub from: u64,
-}
-
-/// Selects extents. It must select every extent that has a selected part.
-pub type Selects<'a> = &'a (dyn Fn(&Extent) -> bool + Send + Sync);
-
-/// The archives of a cluster. Damage fails with [`ErrorKind::DamagedData`], and everything that may
-/// pass with [`ErrorKind::NotRead`].
-pub trait ColdStore: Send + Sync {
-    /// Returns batches of the first block, up to `bytes_max` but at least one.
-    fn read(
-        &self,
-        records: ColdRecords,
-        bytes_max: usize,
-    ) -> BoxFuture<'_, Result<Vec<ArchivedBatch>, Error>>;
-
-    /// Returns the first selected block. It may begin before the offset.
-    fn find_block<'a>(
-        &'a self,
-        records: ColdRecords,
-        selects: Selects<'a>,
-    ) -> BoxFuture<'a, Result<Option<Extent>, Error>>;
-
-    /// Returns the first offset that was appended at or after a time.
-    fn offset_at(
-        &self,
-        records: ColdRecords,
-        time_ms: u64,
-    ) -> BoxFuture<'_, Result<Option<u64>, Error>>;
-}
 
 async fn patiently<T>(request: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let text = "the records are in the archive, whose bucket has not answered yet; retry";

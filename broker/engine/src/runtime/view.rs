@@ -6,7 +6,7 @@ use super::clock::Clock;
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::WINDOW_BYTES;
 use crate::memory::{Pool, Rule};
-use crate::read::cold::ColdStore;
+use crate::read::cold_store::ColdStore;
 use crate::read::emptied::EmptiedRuns;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeSet, HashMap, HashSet};

@@ -1,6 +1,6 @@
 //! `weir archive describe`: the offsets and positions that a restore of a point would have.
 
-use super::snapshot::Snapshot;
+use super::snapshot::{PartitionStatus, Snapshot};
 use super::{Fault, OpenPoint, PointSummary, concurrently};
 use crate::export::catalog;
 use crate::export::log::Log;
@@ -34,34 +34,6 @@ pub struct PartitionOffsets {
     pub state: PartitionStatus,
     pub start: Option<u64>,
     pub end: Option<u64>,
-}
-
-/// What a point has of a partition.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(into = "&str")]
-pub enum PartitionStatus {
-    /// Its state at the instant of the point.
-    Exact,
-    /// A state that may belong to another instant.
-    Unproven,
-    /// The state of an earlier point, although it has changed.
-    Behind,
-    /// Nothing.
-    Missing,
-    /// Journals that cannot be read.
-    Damaged,
-}
-
-impl From<PartitionStatus> for &str {
-    fn from(status: PartitionStatus) -> Self {
-        match status {
-            PartitionStatus::Exact => "exact",
-            PartitionStatus::Unproven => "unproven",
-            PartitionStatus::Behind => "behind",
-            PartitionStatus::Missing => "missing",
-            PartitionStatus::Damaged => "damaged",
-        }
-    }
 }
 
 #[derive(Serialize, PartialEq, Eq, PartialOrd, Ord)]

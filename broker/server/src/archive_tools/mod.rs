@@ -8,8 +8,9 @@ mod snapshot;
 mod verify;
 
 pub use backup::PointBackup;
-pub use describe::{Description, PartitionStatus, describe};
+pub use describe::{Description, describe};
 pub use points::{OpenPoint, PointSummary, Points};
+pub use snapshot::PartitionStatus;
 pub use verify::{Verification, verify};
 
 use crate::export::log::GROUPS_AT_ONCE;

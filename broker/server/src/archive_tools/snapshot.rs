@@ -1,9 +1,10 @@
 //! The state of a cluster at a point, after the transactions that were decided by then.
 
 use super::batches::Batches;
-use super::{Fault, OpenPoint, PartitionStatus, concurrently, error_of, name_of};
+use super::{Fault, OpenPoint, concurrently, error_of, name_of};
 use anyhow::Context as _;
 use futures::FutureExt as _;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use weir_archive::{ArchiveError, RecoveredGroup};
 use weir_core::batch::BatchHeader;
@@ -14,6 +15,34 @@ use weir_core::machine::coordinator::CoordinatorState;
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::partition::PartitionState;
 use weir_core::replica::tail::LogBatch;
+
+/// What a point has of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(into = "&str")]
+pub enum PartitionStatus {
+    /// Its state at the instant of the point.
+    Exact,
+    /// A state that may belong to another instant.
+    Unproven,
+    /// The state of an earlier point, although it has changed.
+    Behind,
+    /// Nothing.
+    Missing,
+    /// Journals that cannot be read.
+    Damaged,
+}
+
+impl From<PartitionStatus> for &str {
+    fn from(status: PartitionStatus) -> Self {
+        match status {
+            PartitionStatus::Exact => "exact",
+            PartitionStatus::Unproven => "unproven",
+            PartitionStatus::Behind => "behind",
+            PartitionStatus::Missing => "missing",
+            PartitionStatus::Damaged => "damaged",
+        }
+    }
+}
 
 impl OpenPoint {
     /// Reads a group; `None` if the point lacks it.

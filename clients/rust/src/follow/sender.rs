@@ -190,7 +190,8 @@ impl<L: Links> PartitionSender<L> {
         self
     }
 
-    /// Whether batches are repeated while their topic is full, and after it was re-created.
+    /// Whether batches are repeated while their topic is full or missing, and after it was
+    /// re-created.
     pub(crate) fn patient(mut self, is_patient: bool) -> Self {
         self.is_patient = is_patient;
         self
@@ -505,7 +506,9 @@ impl<L: Links> PartitionSender<L> {
                 if is_unstored && at == 0 && self.in_flight[0].id >= self.uncertain_before {
                     return Some(StreamEnd::Refused(error.message));
                 }
+                let awaits_topic = self.is_patient && error.reason == "NO_TOPIC";
                 if is_unstored
+                    || awaits_topic
                     || matches!(error.reason.as_str(), "QUOTA" | "EXPIRED")
                     || error.code == tonic::Code::Unavailable as i32
                 {
@@ -696,6 +699,15 @@ mod tests {
         assert_eq!(receipts[0].clone().now_or_never().unwrap().unwrap().offset, 7);
         assert_eq!(reason_of(&receipts[1]).unwrap(), "TOO_LARGE");
         assert_eq!((reason_of(&receipts[2]), in_flight(&sender)), (None, vec![3]));
+    }
+
+    #[test]
+    fn a_patient_sender_keeps_its_records_until_their_topic_exists_again() {
+        let (sender, receipts) = start_with_three();
+        let mut sender = sender.patient(true);
+
+        assert!(matches!(refuse(&mut sender, 1, "NO_TOPIC"), Some(StreamEnd::Reopen(_))));
+        assert_eq!((reason_of(&receipts[0]), in_flight(&sender)), (None, vec![1, 2, 3]));
     }
 
     #[test]

@@ -89,6 +89,7 @@ impl Replica {
             conf.voters.contains(&self.replica.0) || conf.voters_outgoing.contains(&self.replica.0);
         self.applied.conf = conf;
         self.applied.conf_index = entry.index;
+        self.forget_removed_followers();
         if let Ok(fence) = change.get_context().try_into() {
             self.applied.membership_fence = u64::from_be_bytes(fence);
         }

@@ -178,11 +178,24 @@ impl Replica {
     }
 
     fn take_flags(&mut self, from: u64, flags: u8) {
-        let Some(follower) = self.brokers.get(&from) else { return };
-        let before = self.reads.reports.insert(*follower, Report { flags, age_ticks: 0 });
+        let Some(follower) = self.broker_of_member(from) else { return };
+        let before = self.reads.reports.insert(follower, Report { flags, age_ticks: 0 });
         if before.is_none_or(|report| report.flags != flags) {
             self.apply_reports();
         }
+    }
+
+    fn broker_of_member(&self, replica: u64) -> Option<BrokerId> {
+        self.raft.raft.prs().get(replica).and(self.brokers.get(&replica).copied())
+    }
+
+    /// The group may become quiescent before the reports of removed replicas expire.
+    pub(super) fn forget_removed_followers(&mut self) {
+        let members = self.raft.raft.prs().iter().filter_map(|(id, _)| self.brokers.get(id));
+        let members = Vec::from_iter(members);
+
+        self.reads.reports.retain(|broker, _| members.contains(&broker));
+        self.apply_reports();
     }
 
     fn apply_reports(&mut self) {

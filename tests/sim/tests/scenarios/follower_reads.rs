@@ -46,6 +46,16 @@ fn a_follower_that_is_cut_off_refuses_readers_until_it_has_caught_up() {
 }
 
 #[test]
+fn a_quiescent_leader_recommends_no_removed_replica() {
+    let (mut world, ..) = with_follower(true);
+    world.set_replicas(1);
+    world.run(15_000, Faults::None);
+
+    assert_eq!(world.sleepers().len(), 1);
+    assert_eq!(world.recommended_followers(world.claims()[0].1), []);
+}
+
+#[test]
 fn a_follower_that_gets_heartbeats_but_no_entries_refuses_readers() {
     let mut follower = third(false);
     let tail = follower.replica().log().tail().clone();

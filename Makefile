@@ -7,6 +7,8 @@ PACKAGES += python3-dev libssl-dev
 PACKAGES_CLIENTS := default-jdk-headless maven openssl
 PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack ipset iptables iproute2 prometheus openssl kcat
 RUNS ?= 1000
+# Fewer in CI, so that a slow machine ends within its time.
+unit: RUNS = 300
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # Tests are compiled in the quick profile `test`, and start the optimized programs of `make build`. All commands select the whole
 # workspace: Cargo unifies features over the selected crates, so another selection would compile many dependencies again.

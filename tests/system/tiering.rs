@@ -27,8 +27,18 @@ const QUEUED: u64 = 20;
 
 /// Reads to the end of the partitions, and returns the output.
 fn kcat(cluster: &Cluster, arguments: &str, format: &str) -> String {
+    run_kcat(cluster, &["-C", "-e", "-q", "-f", format], arguments)
+}
+
+/// Asks for one of Kafka's special timestamps in a partition of `t`.
+fn listed_offset(cluster: &Cluster, partition: u32, timestamp: i64) -> i64 {
+    let line = run_kcat(cluster, &["-Q"], &format!("-t t:{partition}:{timestamp}"));
+    line.split_whitespace().last().unwrap().parse().unwrap()
+}
+
+fn run_kcat(cluster: &Cluster, mode: &[&str], arguments: &str) -> String {
     let mut kcat = Command::new("kcat");
-    kcat.args(["-C", "-e", "-q", "-b", &cluster.addresses("kafka").join(","), "-f", format]);
+    kcat.args(mode).args(["-b", &cluster.addresses("kafka").join(",")]);
     kcat.args(arguments.split(' ')).stdout(Stdio::piped());
 
     let output = Spawned::new(&mut kcat).output_within(5 * PATIENCE);
@@ -79,6 +89,12 @@ fn check_kafka(cluster: &Cluster, published: &[Numbered]) {
     let by_time = format!("-t t -p 1 -c 1 -o s@{}", timestamp_ms(MIDDLE));
     let middle = published.iter().find(|record| record.number == MIDDLE).unwrap();
     assert_eq!(kcat(cluster, &by_time, "%o"), middle.offset.to_string());
+
+    let [earliest, earliest_local, latest_tiered] = [-2, -4, -5];
+    let end = published.iter().filter(|record| record.partition == 1).count() as i64;
+    assert_eq!(listed_offset(cluster, 1, earliest), 0);
+    assert_eq!(listed_offset(cluster, 1, earliest_local), end);
+    assert_eq!(listed_offset(cluster, 1, latest_tiered), end - 1);
 }
 
 async fn check_queue(cluster: &Cluster) {

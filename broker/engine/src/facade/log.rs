@@ -166,6 +166,20 @@ impl OpenLog<'_> {
         self.partition.tail.start_offset()
     }
 
+    /// Offset of the first kept record that is on this broker's disk.
+    pub fn local_start_offset(&self) -> u64 {
+        self.partition.warm_start()
+    }
+
+    /// Offset of the last kept record that the archive has.
+    pub async fn last_archived_offset(&self) -> Result<Option<u64>, Error> {
+        let group = self.partition.group;
+        let end = self.engine.driver.inspect_group(group, move |node| {
+            Some(node.group(group)?.machine().partition()?.segments.segments().last()?.extent.end)
+        });
+        Ok(end.await?.filter(|end| *end > self.start_offset()).map(|end| end - 1))
+    }
+
     /// Offset after the last committed record.
     pub fn high_watermark(&self) -> u64 {
         self.partition.tail.high_watermark()

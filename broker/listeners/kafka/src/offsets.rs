@@ -68,13 +68,18 @@ async fn list_offset(
     let log =
         open_once(cx, topic, wanted.partition_index, wanted.current_leader_epoch, searched).await?;
     let log = log.with_isolation(partition::isolation(isolation_level));
+    let with_term = async |offset: u64| {
+        log.term_at(offset).await.map(|term| Some((offset, -1, term))).map_err(|error| code(&error))
+    };
+
     let found = match wanted.timestamp {
         LATEST => Some((log.visible_end(), -1, log.term)),
-        EARLIEST | EARLIEST_LOCAL => {
-            let start = log.start_offset();
-            Some((start, -1, log.term_at(start).await.map_err(|error| code(&error))?))
-        }
-        LATEST_TIERED => None,
+        EARLIEST => with_term(log.start_offset()).await?,
+        EARLIEST_LOCAL => with_term(log.local_start_offset()).await?,
+        LATEST_TIERED => match log.last_archived_offset().await.map_err(|error| code(&error))? {
+            Some(offset) => with_term(offset).await?,
+            None => None,
+        },
         MAX_TIMESTAMP | 0.. => {
             let found = log.find_timestamp(Some(wanted.timestamp).filter(|ms| *ms >= 0)).await;
             found.map_err(|error| code(&error))?.map(|f| (f.offset, f.timestamp_ms, f.term))

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use weir_engine::BATCH_BYTES_DEFAULT;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::model::{DELETE_RETENTION_MS_DEFAULT, DIRTY_PERCENT_DEFAULT, TopicSpec};
+use weir_proto::levels;
 use weir_proto::limits::{self, Limit};
 use weir_proto::v1::{self, CleanupPolicy};
 use weir_rpc::declare;
@@ -136,6 +137,15 @@ impl Configs {
         Ok(TopicSpec { annotation, ..spec })
     }
 
+    /// As [`Self::stored`]. Before there can be an archive, local limits are only annotations.
+    pub(crate) fn stored_at(&self, feature_level: u32) -> Result<TopicSpec, Error> {
+        let spec = self.stored()?;
+        if feature_level >= levels::ARCHIVE {
+            return Ok(spec);
+        }
+        Ok(TopicSpec { local_retention_ms: 0, local_retention_bytes: 0, ..spec })
+    }
+
     /// Refuses a local limit above the whole one. As in Kafka, this needs `remote.storage.enable`.
     fn check_local_limits(&self) -> Result<(), Error> {
         let given = |name: &str| self.annotation.configs.get(name).map_or("", String::as_str);
@@ -168,8 +178,7 @@ impl Configs {
             let given = self.annotation.configs.get(name);
             let number = |value: Option<u64>| (value.map(|v| v.to_string()), default.to_owned());
             let or = |value: Option<u64>, default: u64| (number(value).0, default.to_string());
-            let unlimited = given.filter(|given| *given == "-1");
-            let local = |value| (number(value).0.or(unlimited.cloned()), default.to_owned());
+            let local = |value| (number(value).0.or(given.cloned()), default.to_owned());
             let (value, default) = match name {
                 "cleanup.policy" => match cleanup.policy() {
                     CleanupPolicy::Delete => number(None),
@@ -364,6 +373,17 @@ mod tests {
         new().all().for_each(|config| copy.set(config.name, &config.value).unwrap());
         let copy = Configs::of(&copy.stored().unwrap());
         assert!(copy.all().map(|c| c.value).eq(new().all().map(|c| c.value)));
+    }
+
+    #[test]
+    fn a_local_limit_is_stored_and_shown_below_the_level_of_archives() {
+        let mut configs = new();
+        configs.set("local.retention.ms", "7200000").unwrap();
+        assert_eq!(configs.stored_at(levels::ARCHIVE).unwrap().local_retention_ms, 7_200_000);
+
+        let earlier = configs.stored_at(levels::ARCHIVE - 1).unwrap();
+        assert_eq!(earlier.local_retention_ms, 0);
+        assert_eq!(own(&Configs::of(&earlier)), [("local.retention.ms", "7200000".to_owned())]);
     }
 
     #[test]

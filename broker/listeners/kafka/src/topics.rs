@@ -81,7 +81,9 @@ async fn store(
     validate_only: bool,
     deadline: Instant,
 ) -> Result<(), AdminError> {
-    let change = ApplyTopic { name: name.into(), spec: configs.stored()?, ..Default::default() };
+    let wait_max = deadline.saturating_duration_since(Instant::now());
+    let spec = configs.stored_at(cx.broker.feature_level_within(wait_max).await)?;
+    let change = ApplyTopic { name: name.into(), spec, ..Default::default() };
     let attempt = || async {
         match read {
             _ if validate_only => cx.broker.check_topic(&cx.session, &change).await,

@@ -86,6 +86,10 @@ fn rates(published: f64, acknowledged: f64) -> Rates {
     Rates { subscriptions: [("n/s".to_owned(), rate)].into(), ..Default::default() }
 }
 
+fn report_archive(survey: &mut Survey, state: v1::ArchiveState) {
+    survey.metadata.archive = Some(v1::ArchiveStatus { state: state.into(), ..Default::default() });
+}
+
 fn reasons(survey: &Survey, rates: Option<&Rates>) -> String {
     Vec::from_iter(findings(survey, rates).iter().map(|finding| finding.reason)).join(" ")
 }
@@ -143,6 +147,9 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
         (|s| s.metadata.full_brokers = vec![2], "DiskFull"),
         (|s| s.metadata.damaged_brokers = vec![2], "StoreDamaged"),
         (|s| s.reload_errors = [1, 2].map(|id| (id, "invalid".into())).into(), "ReloadFailed"),
+        (|s| report_archive(s, v1::ArchiveState::Current), ""),
+        (|s| report_archive(s, v1::ArchiveState::Behind), "ArchiveBehind"),
+        (|s| report_archive(s, v1::ArchiveState::BucketUnreachable), "BucketUnreachable"),
         (|s| place_in_zones(s, "abc"), ""),
         (|s| place_in_zones(s, "aab"), ""),
         (|s| place_in_zones(s, "aabc"), "Colocated Colocated"),

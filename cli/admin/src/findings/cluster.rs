@@ -4,7 +4,7 @@ use super::finding::{Finding, Severity, Subject};
 use crate::survey::Survey;
 use crate::words::{counted, listed};
 use std::collections::{BTreeMap, BTreeSet};
-use weir_proto::v1;
+use weir_proto::v1::{self, ArchiveState};
 
 /// Returns the findings about brokers and partitions, the most severe first. One finding covers
 /// all partitions with the same fault, because a broker may hold thousands.
@@ -25,6 +25,7 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
     all.extend(of_voters(survey, metadata_group));
     all.extend(of_partitions(survey));
     all.extend(of_settings(survey));
+    all.extend(survey.metadata.archive.as_ref().and_then(of_archive));
     all.extend(of_restore(&survey.metadata));
     all.extend(of_versions(&survey.metadata));
     all.sort_by_key(|finding| finding.severity);
@@ -229,6 +230,30 @@ fn of_settings(survey: &Survey) -> Vec<Finding> {
             .to_owned(),
     };
     brokers.into_iter().map(finding).collect()
+}
+
+/// A new archive is behind, and a cluster that loses a broker has inexact points, so both are notes.
+fn of_archive(archive: &v1::ArchiveStatus) -> Option<Finding> {
+    let (severity, reason) = match archive.state() {
+        ArchiveState::Unspecified | ArchiveState::Current => return None,
+        ArchiveState::Behind | ArchiveState::Inexact => (Severity::Note, "ArchiveBehind"),
+        ArchiveState::Fenced if archive.role() == v1::ArchiveRole::Fenced => {
+            (Severity::Critical, "Fenced")
+        }
+        ArchiveState::Fenced => (Severity::Warning, "Fenced"),
+        ArchiveState::BucketUnreachable => (Severity::Warning, "BucketUnreachable"),
+        ArchiveState::BucketUnsuitable => (Severity::Warning, "BucketUnsuitable"),
+        ArchiveState::ArchiveInUse => (Severity::Warning, "ArchiveInUse"),
+        ArchiveState::PromotionRefused => (Severity::Warning, "PromotionRefused"),
+        ArchiveState::SourceNotFenced => (Severity::Warning, "SourceNotFenced"),
+    };
+    let remedy = match severity {
+        Severity::Note => "wait; `weir cluster status` shows its newest point".to_owned(),
+        _ => format!("see {reason} in the runbook"),
+    };
+
+    let cause = format!("its archive {}: {}", archive.url, archive.message);
+    Some(Finding { severity, reason, subject: Subject::Cluster, cause, remedy })
 }
 
 fn of_restore(metadata: &v1::GetMetadataResponse) -> Option<Finding> {

@@ -78,6 +78,22 @@ async fn a_new_or_rotated_secret_rolls_the_pods_and_a_missing_one_changes_nothin
 }
 
 #[tokio::test]
+async fn the_pods_can_read_a_removed_archive_until_its_secret_is_deleted() {
+    let world = with_archive(levels::SAFEGUARDS, json!({"url": URL, "secretName": "bucket"})).await;
+    write_secret(&world, "key");
+    settle(&world).await;
+    let before = uids(&world);
+
+    world.server.change_spec(CLUSTER, "archive", Value::Null);
+    settle(&world).await;
+    assert_eq!((uids(&world), loaded_url(&world, 0)), (before, None));
+
+    world.server.change(|objects| objects.remove(&format!("{SECRETS}/bucket")));
+    settle(&world).await;
+    assert!(pods(&world).iter().all(|pod| pod["spec"]["containers"][0]["envFrom"].is_null()));
+}
+
+#[tokio::test]
 async fn a_promotion_and_a_demotion_reach_the_brokers_without_a_roll() {
     let world = with_archive(levels::ARCHIVE, json!({"url": URL})).await;
     let before = uids(&world);

@@ -19,7 +19,7 @@ impl Security<'_> {
     /// Updates the pods' access to the buckets, unless a Secret is missing.
     pub(super) async fn read_archive_secrets(&mut self) -> Result<(), ClusterError> {
         let spec = &self.cluster.spec;
-        let archive = spec.archive.clone().unwrap_or_default();
+        let Some(archive) = spec.archive.clone() else { return self.keep_last_access().await };
         let source_name = spec.standby_source().and_then(|source| source.secret_name.clone());
 
         let own = self.read_bucket_secret(archive.secret_name.as_deref()).await?;
@@ -33,6 +33,23 @@ impl Security<'_> {
             access = access.with_source(&name, &secret);
         }
         self.stored.state.archive_access = access;
+        self.stored.state.archive = Some(archive);
+        Ok(())
+    }
+
+    /// Lets the pods read a removed archive until its Secret is deleted.
+    async fn keep_last_access(&mut self) -> Result<(), ClusterError> {
+        let last = self.stored.state.archive.clone().unwrap_or_default();
+        let secret = match &last.secret_name {
+            Some(name) => read_secret(self.context, self.names, name).await?,
+            None => None,
+        };
+
+        let state = &mut self.stored.state;
+        (state.archive_access, state.archive) = match secret {
+            Some(secret) => (Access::new(&last, Some(&secret)), Some(last)),
+            None => Default::default(),
+        };
         Ok(())
     }
 
@@ -50,12 +67,9 @@ impl Security<'_> {
 
     /// Adds the access to the bucket to the objects of the cluster.
     pub(in crate::cluster) fn add_archive_access(&self, children: &mut Children) {
-        if let Some(archive) = &self.cluster.spec.archive {
-            self.stored.state.archive_access.add_to(
-                children,
-                archive,
-                self.cluster.spec.standby_source(),
-            );
+        let (spec, state) = (&self.cluster.spec, &self.stored.state);
+        if let Some(archive) = spec.archive.as_ref().or(state.archive.as_ref()) {
+            state.archive_access.add_to(children, archive, spec.standby_source());
         }
     }
 

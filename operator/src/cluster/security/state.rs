@@ -69,6 +69,9 @@ pub(super) struct State {
     pub(super) accepted: Option<Accepted>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) archive_access: Access,
+    /// The archive of `archive_access`. Cold records may still be there once the spec has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) archive: Option<Archive>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

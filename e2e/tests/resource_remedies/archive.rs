@@ -11,7 +11,7 @@ use weir_harness::s3::S3;
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-resource-remedies"]
 async fn an_archive_is_current_once_it_has_the_right_address_and_its_own_prefix() -> Result<()> {
-    let s3 = S3::start(HOST);
+    let s3 = S3::start(HOST).with_bucket("archives");
     let variables = BTreeMap::from_iter(s3.variables());
     let archive = |prefix: &str| {
         let url = format!("s3://archives/{prefix}");

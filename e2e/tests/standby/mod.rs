@@ -19,7 +19,7 @@ const LOSS_MAX: Duration = Duration::from_secs(30);
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-standby"]
 async fn one_apply_recovers_a_cluster_that_has_lost_all_volumes() -> Result<()> {
-    let s3 = S3::start(HOST);
+    let s3 = S3::start(HOST).with_bucket("archives");
     let site = Site::beside_operator("lost").await?;
     let region = Region::new(&site, &site, 3, &s3).await?;
     region.apply("lost", None).await?;
@@ -69,7 +69,7 @@ async fn one_apply_recovers_a_cluster_that_has_lost_all_volumes() -> Result<()> 
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-standby"]
 async fn a_switch_to_a_standby_and_back_loses_and_duplicates_nothing() -> Result<()> {
-    let s3 = S3::start(HOST);
+    let s3 = S3::start(HOST).with_bucket("archives");
     let home = Site::beside_operator("east").await?;
     let remote = home.neighbour("west").await?;
     let east = Region::new(&home, &home, 1, &s3).await?;

@@ -31,6 +31,19 @@ impl S3 {
         Self { _server: Spawned::new(&mut weed), _folder: folder, endpoint }
     }
 
+    /// Waits for the store, and creates a bucket.
+    pub fn with_bucket(self, name: &str) -> Self {
+        let [(_, id), (_, key)] = CREDENTIALS;
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--show-error", "--fail", "--noproxy", "*", "--request", "PUT"]);
+        curl.args(["--retry", "120", "--retry-delay", "1", "--retry-all-errors"]);
+        curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", &format!("{id}:{key}")]);
+
+        let output = curl.arg(format!("{}/{name}", self.endpoint)).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        self
+    }
+
     /// Returns the variables with which a client uses the store.
     pub fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
         CREDENTIALS.into_iter().chain([("AWS_ENDPOINT_URL", self.endpoint.as_str())])

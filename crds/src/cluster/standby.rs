@@ -104,7 +104,7 @@ mod tests {
         let spec = format!("archive: {{url: 's3://a'}}\nstandby: {standby}");
         let spec: StreamClusterSpec = serde_yaml_ng::from_str(&spec).unwrap();
         spec.validate().map_err(|invalid| invalid.to_string())?;
-        Ok(spec.settings("weir").unwrap().standby.unwrap().promotion())
+        Ok(spec.settings("weir").unwrap().standby.unwrap().promote)
     }
 
     #[test]

@@ -17,7 +17,7 @@ pub use balancing::Balancing;
 pub use declare::{Declare, DeclaredLimits, TopicDefaults};
 pub use kafka::Kafka;
 pub use protocols::{Protocol, ProtocolRow};
-pub use standby::{Promotion, Standby, StandbySource};
+pub use standby::{Promotion, SOURCE_PREFIX, Standby, StandbySource};
 
 use crate::action::Action;
 use crate::principal::Subject;

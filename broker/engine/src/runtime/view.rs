@@ -131,7 +131,7 @@ impl PartitionReader {
         batches.first().map(|batch| batch.append_time_ms)
     }
 
-    /// A local cut forgets the aborted ranges before it, so it voids a read that it overtakes.
+    /// A local cut voids a read that it overtakes.
     fn read_recent(&self, offset: u64, bytes_max: usize) -> Option<Vec<LogBatch>> {
         self.tail.batches_for(self.isolation, offset, bytes_max).filter(|_| !self.is_cold(offset))
     }

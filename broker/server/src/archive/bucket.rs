@@ -10,6 +10,7 @@ use std::time::Duration;
 use weir_archive::{Archive, Objects};
 use weir_bucket::{Client, Failure, Folder, Url, without_credentials};
 use weir_engine::metrics::Metrics;
+use weir_security::settings::SOURCE_PREFIX;
 
 /// Time for which a request is repeated, and for which it waits for a response.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -19,9 +20,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_MIN: u64 = 200 << 10;
 /// A response of unknown size has the time for this many bytes.
 const RESPONSE_BYTES_MAX: u64 = 128 << 20;
-
-/// Variables with this prefix are the credentials of a standby's source.
-const SOURCE_PREFIX: &str = "WEIR_SOURCE_";
 
 /// The variables of the process with which a bucket is opened.
 #[derive(Clone, Copy)]
@@ -63,6 +61,10 @@ pub fn open(url: &str) -> anyhow::Result<Archive> {
 pub fn url_of(url_or_path: &str) -> std::io::Result<String> {
     if url_or_path.contains("://") {
         return Ok(url_or_path.to_owned());
+    }
+    if ["s3:", "gs:", "az:", "file:"].iter().any(|scheme| url_or_path.starts_with(scheme)) {
+        let text = "a URL has :// after its scheme, and such a folder needs ./ before its name";
+        return Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, text));
     }
     Ok(Url::File(std::path::absolute(url_or_path)?).to_string())
 }

@@ -132,7 +132,7 @@ fn standby_of(engine: &Engine, own: &Archive, standby: &settings::Standby) -> St
     let source = source.map(|source| source.url.as_str());
     let open = |url| bucket::open_lazily(url, Credentials::OfSource, engine.metrics.clone());
 
-    let promotion = standby.promotion().map(|promotion| match promotion {
+    let promotion = standby.promote.map(|promotion| match promotion {
         settings::Promotion::Final => Promotion::Final,
         settings::Promotion::Exact => Promotion::Exact,
         settings::Promotion::Latest => Promotion::Latest,

@@ -6,13 +6,11 @@ use weir_archive::{Archive, ArchiveError, RecoveredGroup};
 use weir_core::archive::segments::Segment;
 use weir_core::archive::uploads::ArchivedBatch;
 use weir_core::batch::{emptied, is_transactional};
-use weir_core::eraftpb::{Entry, EntryType};
-use weir_core::features::LEVEL_MAX;
+use weir_core::eraftpb::Entry;
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::Machine;
 use weir_core::machine::partition::PartitionState;
 use weir_core::replica::tail::LogBatch;
-use weir_core::storage::Checkpoint;
 
 /// Reads one segment at a time, and empties aborted batches. It continues after a [`Fault`].
 pub(super) struct Batches {
@@ -36,11 +34,11 @@ impl Batches {
         at: &OpenPoint,
         group: RaftGroupId,
         name: &str,
-        RecoveredGroup { base, entries, machine }: RecoveredGroup,
-    ) -> anyhow::Result<Option<(PartitionState, Self)>> {
-        let Machine::Partition(state) = machine else { return Ok(None) };
+        RecoveredGroup { entries, machine, .. }: RecoveredGroup,
+    ) -> Option<(PartitionState, Self)> {
+        let Machine::Partition(state) = machine else { return None };
         let archive = at.point.archive;
-        let mut journaled = journaled(group, &base, &entries)?;
+        let mut journaled = journaled(&state, &entries);
         journaled.retain(|batch| batch.end_offset() > state.covered_offset(archive));
 
         let batches = Self {
@@ -54,7 +52,7 @@ impl Batches {
             end_offset: state.next_offset,
             segments_read: 0,
         };
-        Ok(Some((state, batches)))
+        Some((state, batches))
     }
 
     /// Adds a batch to the end of the log.
@@ -112,32 +110,15 @@ impl Batches {
     }
 }
 
-/// Returns the batches of entries, and empties the aborted ones. The last state does not know them
-/// all: it forgets those that the replicas have emptied, although a journal still has their records.
-fn journaled(
-    group: RaftGroupId,
-    base: &Checkpoint,
-    entries: &[Entry],
-) -> anyhow::Result<VecDeque<LogBatch>> {
-    let mut machine = Machine::decode(group, Some(base), LEVEL_MAX)?;
-    let mut decided = VecDeque::new();
-    let mut undecided = VecDeque::new();
+/// Returns the batches of entries, and empties the aborted ones.
+fn journaled(state: &PartitionState, entries: &[Entry]) -> VecDeque<LogBatch> {
+    let aborted = state.transactions.aborted();
+    let mut batches = VecDeque::from_iter(entries.iter().filter_map(LogBatch::of));
 
-    for entry in entries.iter().filter(|entry| entry.entry_type == EntryType::EntryNormal) {
-        machine.apply(entry, LEVEL_MAX).map_err(anyhow::Error::msg)?;
-        undecided.extend(LogBatch::of(entry));
-
-        let Some(state) = machine.partition() else { break };
-        let is_decided = |batch: &mut LogBatch| batch.end_offset() <= state.stable_offset();
-        while let Some(mut batch) = undecided.pop_front_if(is_decided) {
-            let aborted = state.transactions.aborted();
-            if is_transactional(&batch.data) && aborted.hides(batch.base_offset, batch.end_offset())
-            {
-                batch.data = emptied(batch.count);
-            }
-            decided.push_back(batch);
+    for batch in &mut batches {
+        if is_transactional(&batch.data) && aborted.hides(batch.base_offset, batch.end_offset()) {
+            batch.data = emptied(batch.count);
         }
     }
-    decided.extend(undecided);
-    Ok(decided)
+    batches
 }

@@ -158,7 +158,7 @@ impl Snapshot {
         name: &str,
     ) -> anyhow::Result<Option<(PartitionState, Batches)>> {
         let Some(recovered) = self.at.group(group, name).await? else { return Ok(None) };
-        let partition = Batches::of(&self.at, group, name, recovered)?;
+        let partition = Batches::of(&self.at, group, name, recovered);
         let Some((mut state, mut batches)) = partition else { return Ok(None) };
 
         let steps = self.steps.get(&group.0).map_or(&[][..], Vec::as_slice);

@@ -65,7 +65,7 @@ async fn verify_group(
 ) -> anyhow::Result<Verification> {
     let mut verified = Verification::of(at);
     let partition = match at.group(group, &name).await {
-        Ok(Some(recovered)) => Batches::of(at, group, &name, recovered)?,
+        Ok(Some(recovered)) => Batches::of(at, group, &name, recovered),
         Ok(None) => None,
         Err(error) => {
             verified.faults.push(error.downcast()?);

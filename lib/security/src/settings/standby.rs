@@ -46,12 +46,10 @@ pub enum Promotion {
     Point(u64),
 }
 
-impl Standby {
-    /// Returns the promotion that is asked for; `None` while the standby waits.
-    pub fn promotion(&self) -> Option<Promotion> {
-        self.promote
-    }
+/// Variables with this prefix are the credentials of a standby's source.
+pub const SOURCE_PREFIX: &str = "WEIR_SOURCE_";
 
+impl Standby {
     /// Returns true if the source is the cluster's own archive.
     pub fn follows_own(&self, archive: &Archive) -> bool {
         let own = archive.url.trim_end_matches('/');

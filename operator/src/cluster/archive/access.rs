@@ -10,9 +10,8 @@ use std::collections::BTreeSet;
 use tonic::transport::Uri;
 use weir_crds::cluster::archive::Archive;
 use weir_crds::cluster::standby::StandbySource;
+use weir_security::settings::SOURCE_PREFIX;
 
-/// Beginning of the variables with which a standby reaches its source.
-const SOURCE_PREFIX: &str = "WEIR_SOURCE_";
 /// Parts of the names of the variables that contain the address of a store or of a proxy.
 const ADDRESS_VARIABLES: [&str; 4] = ["ENDPOINT", "BASE_URL", "CONNECTION_STRING", "PROXY"];
 /// Variables with which a broker asks no agent on its node for credentials.

@@ -62,7 +62,7 @@ async fn a_folder_follows_five_brokers_through_a_failover() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs SeaweedFS: make backup"]
 async fn seaweedfs_follows_three_brokers_and_refuses_a_wrong_key() {
-    let s3 = S3::start("127.0.0.1");
+    let s3 = S3::start("127.0.0.1").with_bucket("archives");
     let with_s3 = |builder: Builder| {
         let builder = builder.env("NO_PROXY", "127.0.0.1");
         s3.variables().fold(builder, |builder, (name, value)| builder.env(name, value))
@@ -93,6 +93,7 @@ fn serve_names_the_flag_with_an_invalid_value() {
     let folder = tempfile::tempdir().unwrap();
     for (builder, flag) in [
         (archiving(1, "ftp://archives"), "--archive: "),
+        (archiving(1, "s3:/archives"), "a URL has :// after its scheme"),
         (archiving(1, &folder).arg("--archive-history=1s"), "--archive-history: "),
     ] {
         let (code, said) = builder.refused();

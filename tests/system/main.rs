@@ -3,6 +3,7 @@
 mod administration;
 mod amqp;
 mod archive;
+mod archive_moves;
 mod archive_restore;
 mod away;
 mod backlogs;

@@ -140,7 +140,7 @@ impl Archive {
         group: RaftGroupId,
         segment: &Segment,
     ) -> Result<Footer, ArchiveError> {
-        let range = segment.footer_position..segment.footer_position + segment.footer_bytes;
+        let range = segment.footer_position..segment.object_bytes();
         let read = self.frame(&segment_key(group, segment.name), range).await;
         read.map_err(|error| error.with_offsets(&segment.extent))
     }

@@ -188,7 +188,7 @@ impl Archiver {
                 return Ok(());
             }
 
-            let footer = segment.footer_position..segment.footer_position + segment.footer_bytes;
+            let footer = segment.footer_position..segment.object_bytes();
             let _memory = self.host.reserve(footer.end).await;
             let checked = async {
                 let object = source.whole(&key).await?;

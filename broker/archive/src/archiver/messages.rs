@@ -29,8 +29,9 @@ pub(super) enum QuestionKind {
     /// Asks a leader to let the records before these offsets leave the disks.
     #[prost(message, tag = "6")]
     Evict(GroupOffsets),
-    #[prost(bool, tag = "7")]
-    CountCold(bool),
+    /// Asks for a partition with cold records in another archive than this one.
+    #[prost(fixed64, tag = "7")]
+    FindCold(u64),
     /// Asks a leader to replace the segments with these offsets.
     #[prost(message, tag = "8")]
     Replace(GroupOffsets),
@@ -112,8 +113,18 @@ pub(super) enum ReplyKind {
     Report(Report),
     #[prost(message, tag = "4")]
     Journaled(Journaled),
-    #[prost(uint64, tag = "5")]
-    Cold(u64),
+    #[prost(message, tag = "5")]
+    Cold(ColdGroup),
+}
+
+/// A partition with cold records.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(super) struct ColdGroup {
+    /// Id of the archive that has them; 0 if there is no such partition.
+    #[prost(fixed64, tag = "1")]
+    pub(super) archive: u64,
+    #[prost(uint64, tag = "2")]
+    pub(super) group: u64,
 }
 
 /// The groups whose pieces are in the bucket, and what has kept others out.

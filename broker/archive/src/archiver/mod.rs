@@ -5,6 +5,7 @@
 //! | `segments.rs` | the uploads of the partitions that are led here |
 //! | `journals.rs` | this broker's part of a point |
 //! | `ownership.rs` | the controller's proof that the archive is its cluster's |
+//! | `moves.rs` | the checks before the cluster follows another URL |
 //! | `pause.rs`, `points.rs` | the controller's way to a point |
 //! | `sweep.rs` | the horizon, and the deletion of what only earlier points need |
 //! | `tiering.rs` | the relief of a disk that fills up, and the indexes that retention needs |
@@ -17,6 +18,7 @@ mod copying;
 mod host;
 mod journals;
 mod messages;
+mod moves;
 mod ownership;
 mod pause;
 mod points;
@@ -76,6 +78,8 @@ struct Shared {
     pause_limits: Option<PointLimits>,
     /// Why the cluster that this one has replaced may not know that.
     unfenced: Option<String>,
+    /// The newest point after an accepted loss, and the monotonic time at which it was found.
+    watched: Option<(u64, u64)>,
 }
 
 /// See the module. Another URL or other settings need another archiver.
@@ -144,7 +148,9 @@ impl Archiver {
                 self.call_groups(offsets, Node::replace_segments);
                 return Some(ReplyKind::Present(true));
             }
-            QuestionKind::CountCold(_) => return self.count_cold().await.map(ReplyKind::Cold),
+            QuestionKind::FindCold(except) => {
+                return self.find_cold(except).await.map(ReplyKind::Cold);
+            }
             QuestionKind::RollCall(call) => (call, Request::RollCall),
             QuestionKind::Pause(pause) => (pause.call, Request::Pause { ms: pause.ms }),
             QuestionKind::Release(release) => {
@@ -167,15 +173,10 @@ impl Archiver {
         reply.ok_or_else(|| "it has no answer".to_owned())
     }
 
-    /// Returns false if the key has another content.
-    async fn create(&self, object: ObjectWriter) -> Result<bool, ArchiveError> {
-        self.archive.create(object).await
-    }
-
     /// Creates an object whose key nobody else should have.
     async fn upload(&self, kind: ObjectKind, object: ObjectWriter) -> Result<(), ArchiveError> {
         let (key, bytes) = (object.key.clone(), object.bytes);
-        if !self.create(object).await? {
+        if !self.archive.create(object).await? {
             return Err(ArchiveError::Interrupted(format!("another broker has created {key}")));
         }
 

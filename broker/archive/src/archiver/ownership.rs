@@ -10,6 +10,8 @@ use weir_core::machine::metadata::state::{ArchiveClaim, MetadataState};
 
 /// Limit of the points that are read one after the other, instead of listing them.
 const STEPS_MAX: u64 = 8;
+/// Intervals without a new point after which no other copy of the cluster seems to run.
+const QUIET_INTERVALS: u64 = 6;
 
 /// The newest objects in the folder of the points.
 #[derive(Default)]
@@ -38,10 +40,6 @@ impl Newest {
         if self.successor(meta).is_some() {
             return false;
         }
-        // An accepted loss may have taken the last claims, and has ended the brokers that knew them.
-        if point.losses < meta.losses.len() as u64 {
-            return true;
-        }
 
         let Some(claim) = meta.claim_to(point.archive) else { return false };
         match claim.number.checked_sub(self.number) {
@@ -51,6 +49,12 @@ impl Newest {
             Some(_) => true,
             None => false,
         }
+    }
+
+    /// Returns true if this cluster has accepted a loss since, which may have taken its last claims.
+    fn precedes_loss(&self, meta: &MetadataState) -> bool {
+        let is_earlier = |point: &Point| point.losses < meta.losses.len() as u64;
+        self.successor(meta).is_none() && self.point.as_deref().is_some_and(is_earlier)
     }
 }
 
@@ -84,7 +88,9 @@ impl Archiver {
         let is_foreign =
             |root: &&Root| root.cluster_id != meta.cluster_id && meta.claim_to(root.id).is_none();
         if let Some(root) = found.as_ref().filter(is_foreign) {
-            return Err(ArchiveError::InUse(root.cluster_id.clone()));
+            let newest = self.find_newest(&self.archive, &Newest::default()).await?.point;
+            let owner = newest.as_deref().map_or(root.cluster_id.as_str(), Point::owner);
+            return Err(ArchiveError::InUse(owner.to_owned()));
         }
         let kept = self.needed_archive(meta, found.as_ref()).await?;
         self.probe().await?;
@@ -96,7 +102,7 @@ impl Archiver {
                     id: kept.unwrap_or_else(|| self.host.random().max(1)),
                     cluster_id: meta.cluster_id.clone(),
                 };
-                if !self.create(ObjectWriter::of(ROOT.to_owned(), &root)).await? {
+                if !self.archive.create(ObjectWriter::of(ROOT.to_owned(), &root)).await? {
                     return Err(ArchiveError::Interrupted(
                         "another broker has begun it".to_owned(),
                     ));
@@ -108,36 +114,6 @@ impl Archiver {
         Ok(id)
     }
 
-    /// Refuses to leave an archive that has the only copy of a record, or a final point. Returns its
-    /// id if only its root is missing.
-    async fn needed_archive(
-        &self,
-        meta: &MetadataState,
-        found: Option<&Root>,
-    ) -> Result<Option<u64>, ArchiveError> {
-        let left = meta.archive().filter(|claim| found.is_none_or(|root| root.id != claim.archive));
-        let Some(ArchiveClaim { archive, url, is_demoted, is_replaced, .. }) = left else {
-            return Ok(None);
-        };
-        if *is_demoted && !is_replaced && *url != self.settings.url {
-            return Err(ArchiveError::Unsuitable(format!(
-                "a standby may still take the final point in {url}; return to that url, and remove \
-                 demoted first"
-            )));
-        }
-        if !self.has_cold_records().await? {
-            return Ok(None);
-        }
-
-        if found.is_none() && *url == self.settings.url {
-            return Ok(Some(*archive));
-        }
-        Err(ArchiveError::Unsuitable(format!(
-            "some records are only in {url}; return to that url, or copy all its objects to this \
-             one, the one named archive last"
-        )))
-    }
-
     /// Refuses a store that overwrites objects, or lets none be deleted.
     pub(super) async fn probe(&self) -> Result<(), ArchiveError> {
         if self.shared.lock().is_probed {
@@ -146,7 +122,8 @@ impl Archiver {
 
         let key = format!("probes/{:016x}", self.host.random());
         let probe = |id| ObjectWriter::of(key.clone(), &Root { id, ..Default::default() });
-        let is_exclusive = self.create(probe(1)).await? && !self.create(probe(2)).await?;
+        let is_exclusive =
+            self.archive.create(probe(1)).await? && !self.archive.create(probe(2)).await?;
         self.archive.objects.delete(&key).await.map_err(ArchiveError::Bucket)?;
         if !is_exclusive {
             let text = "the store overwrites an object that it should only create; use one that \
@@ -194,6 +171,31 @@ impl Archiver {
         Ok(Newest { number, point: None })
     }
 
+    /// Fails while points still appear. The loss may have been accepted on copies of the volumes,
+    /// and sweeps would then delete the segments of the original.
+    fn resumes_after_loss(
+        &self,
+        meta: &MetadataState,
+        newest: &Newest,
+    ) -> Result<bool, ArchiveError> {
+        if !newest.precedes_loss(meta) {
+            return Ok(false);
+        }
+
+        let now_ms = self.host.now_ms();
+        let mut shared = self.shared.lock();
+        shared.watched.take_if(|(number, _)| *number != newest.number);
+        let (_, since_ms) = *shared.watched.get_or_insert((newest.number, now_ms));
+
+        if now_ms.saturating_sub(since_ms) >= QUIET_INTERVALS * self.settings.interval_ms {
+            return Ok(true);
+        }
+        Err(ArchiveError::Interrupted(format!(
+            "after the accepted loss, points continue once no other copy of this cluster has \
+             created one for {QUIET_INTERVALS} intervals"
+        )))
+    }
+
     /// Records the number and the token of the next point. `meta` must be older than `newest`, so
     /// that a deposed controller fails here, and does not mistake its successor for a copy.
     pub(super) async fn claim_next(
@@ -204,7 +206,7 @@ impl Archiver {
     ) -> Result<ArchiveClaim, ArchiveError> {
         let expected = meta.claim_to(archive).cloned();
         let known = expected.clone().unwrap_or_default();
-        let is_fenced = !newest.is_own(meta);
+        let is_fenced = !newest.is_own(meta) && !self.resumes_after_loss(meta, newest)?;
 
         let url = self.settings.url.clone();
         let generation = newest.point.as_ref().map_or(1, |point| point.generation());

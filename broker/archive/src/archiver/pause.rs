@@ -28,7 +28,7 @@ impl Archiver {
         loop {
             // The own core takes no turn during a pause.
             if !taker.has_paused() && taker.deadline_ms() <= self.host.now_ms() {
-                running = self.host.in_shard(FIRST_SHARD, |node| running_brokers(node)).await?;
+                running = self.host.in_shard(FIRST_SHARD, |node| audible_brokers(node)).await?;
             }
             if let Some(point) = taker.advance(self.host.now_ms(), || running.clone()) {
                 self.shared.lock().pause_limits = Some(limits.adapted(usual, taker.was_late()));
@@ -60,7 +60,7 @@ impl Archiver {
     }
 }
 
-pub(super) fn running_brokers(node: &Node) -> BTreeSet<BrokerId> {
+fn audible_brokers(node: &Node) -> BTreeSet<BrokerId> {
     let brokers = node.metadata().brokers.keys().copied().map(BrokerId);
     brokers.filter(|id| *id == node.broker() || !node.is_silent(*id, SILENCE_MS)).collect()
 }

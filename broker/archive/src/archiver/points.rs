@@ -169,6 +169,7 @@ impl Archiver {
         let known = self.shared.lock().newest.clone().filter(|point| point.archive == archive);
         let known = known.map(Newest::from).unwrap_or_default();
         let newest = self.find_newest(&self.archive, &known).await?;
+        self.check_copy(meta.claim_to(archive), &newest).await?;
         let has_stopped = self.is_demoted && meta.refuses_clients() && newest.is_own(meta);
         if let Some(last) = newest.point.clone().filter(|point| has_stopped && point.is_final) {
             return Ok((last, None));
@@ -194,7 +195,7 @@ impl Archiver {
         let mut obstacle = journals.obstacle.clone();
         let mut point = assemble(&claim, meta, mark, &noted, parent, journals);
         if !point.groups.contains_key(&METADATA_GROUP.0) || time_ms.is_none() {
-            let text = "the metadata is not journaled, or no majority confirms the time";
+            let text = "the next point waits for the metadata's journal, or for a confirmed time";
             return Err(obstacle.unwrap_or(ArchiveError::Interrupted(text.to_owned())));
         }
         self.move_horizon(&mut point);

@@ -49,6 +49,8 @@ pub(super) struct Following {
     source: Newest,
     copied: Copied,
     rounds: u32,
+    /// The metadata of a recent point.
+    recent: Option<Arc<MetadataState>>,
 }
 
 fn refused(text: impl Into<String>) -> ArchiveError {
@@ -82,8 +84,12 @@ impl Archiver {
         }
 
         self.reach_source(standby, meta, known).await?;
-        let Some(promotion) = standby.promotion else { return Ok(false) };
         let newest = known.own.point.clone().expect("a point was copied");
+        let Some(promotion) = standby.promotion else {
+            // The status names an obstacle before the day on which the standby is needed.
+            let recent = self.check_recovery(meta, &newest, &mut known.recent);
+            return recent.await.map(|_| false);
+        };
         let chosen = choose_in(&self.archive, promotion, &newest).await?;
 
         // Only a listing finds the point if its creation seems to fail.
@@ -157,7 +163,7 @@ impl Archiver {
             return Ok(());
         }
         let chosen = choose_in(&self.archive, promotion, &newest).await?;
-        self.check_recovery(meta, &chosen).await?;
+        self.check_recovery(meta, &chosen, &mut None).await?;
 
         // A running source has gone on meanwhile.
         if promotion != Promotion::Final {
@@ -236,7 +242,7 @@ impl Archiver {
 
     async fn copy_root(&self, source: &Archive) -> Result<(), ArchiveError> {
         let root = source.root().await?.ok_or_else(|| ArchiveError::missing(ROOT))?;
-        if self.create(ObjectWriter::of(ROOT.to_owned(), &root)).await? {
+        if self.archive.create(ObjectWriter::of(ROOT.to_owned(), &root)).await? {
             return Ok(());
         }
         Err(ArchiveError::InUse(self.archive.root().await?.unwrap_or_default().cluster_id))
@@ -335,7 +341,10 @@ async fn choose_in(
 ) -> Result<Point, ArchiveError> {
     let number = match promotion {
         Promotion::Final if !newest.is_final => {
-            return Err(refused("the source has no final point yet; demote it, or promote exact"));
+            return Err(refused(
+                "the source has no final point yet; demote it and wait, or promote exact if it is \
+                 lost",
+            ));
         }
         Promotion::Final | Promotion::Latest => return Ok(newest.clone()),
         Promotion::Exact => {

@@ -182,8 +182,9 @@ impl Archiver {
             (Some(why), State::Current | State::Inexact | State::Behind) => {
                 (State::SourceNotFenced, format!("stop the replaced cluster's clients: {why}"))
             }
-            (None, State::Current) if tracker.ignores_standby => {
-                let text = "the cluster has had topics, so it is no standby; remove that section";
+            (None, State::Current | State::ArchiveInUse) if tracker.ignores_standby => {
+                let text = "the cluster has had topics, so it is no standby; remove that section, \
+                            or begin with empty volumes";
                 (State::PromotionRefused, text.to_owned())
             }
             _ => (state, message),

@@ -113,7 +113,10 @@ impl Archiver {
         let is_old = |key: &String| JournalName::of(key).is_some_and(|name| name.point < oldest);
         deleted += self.delete(journals.filter(is_old).collect()).await?;
 
-        deleted += self.delete(self.unlisted_segments(&horizon).await?).await?;
+        // The survivors of a loss may list segments that lost entries have replaced.
+        if horizon.losses == newest.losses {
+            deleted += self.delete(self.unlisted_segments(&horizon).await?).await?;
+        }
         self.host.report(Event::Swept(deleted));
         Ok(())
     }
@@ -214,8 +217,7 @@ impl Archiver {
             };
 
             for segment in segments {
-                let size = segment.footer_position + segment.footer_bytes;
-                if found.remove(&segment.name) != Some(size) {
+                if found.remove(&segment.name) != Some(segment.object_bytes()) {
                     self.report_missing(group, &segment);
                     damaged = Some(segment.extent.end - 1);
                 }

@@ -32,11 +32,12 @@ async fn metadata_of(archive: &Archive, point: &Point) -> Result<Arc<MetadataSta
 }
 
 impl Archiver {
-    /// Returns the metadata of a point if this cluster can continue it.
+    /// Returns the metadata of a point if this cluster can continue it. What is `read` is reused.
     pub(super) async fn check_recovery(
         &self,
         own: &MetadataState,
         point: &Point,
+        read: &mut Option<Arc<MetadataState>>,
     ) -> Result<Arc<MetadataState>, ArchiveError> {
         let level = point.feature_level.max(LEVEL_ARCHIVE.number());
         if own.feature_level().number() < level {
@@ -44,7 +45,10 @@ impl Archiver {
             return Err(ArchiveError::Refused(text));
         }
 
-        let source = metadata_of(&self.archive, point).await?;
+        let source = match read {
+            Some(source) => source.clone(),
+            None => read.insert(metadata_of(&self.archive, point).await?).clone(),
+        };
         self.plan_import(own, &source, point)?;
         Ok(source)
     }
@@ -76,7 +80,7 @@ impl Archiver {
         newest: &Point,
         number: u64,
     ) -> Result<Point, ArchiveError> {
-        let source = self.check_recovery(own, chosen).await?;
+        let source = self.check_recovery(own, chosen, &mut None).await?;
         let now_ms = self.host.in_shard(FIRST_SHARD, |node| node.confirmed_ms()).await?;
         let unconfirmed = || ArchiveError::Interrupted("no majority confirms the time".to_owned());
         let mark =

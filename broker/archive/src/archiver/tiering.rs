@@ -1,7 +1,6 @@
 //! The archiver's part in tiering: it relieves a disk that fills up, and reads indexes for retention.
 
-use super::messages::{GroupOffsets, QuestionKind, ReplyKind};
-use super::pause::running_brokers;
+use super::messages::{GroupOffsets, QuestionKind};
 use super::{Archiver, Event};
 use crate::ArchiveError;
 use futures::future::join_all;
@@ -111,28 +110,5 @@ impl Archiver {
             }
         }
         outcome
-    }
-
-    pub(super) async fn count_cold(&self) -> Option<u64> {
-        let mut count = 0;
-        for shard in 0..self.host.shards().count() {
-            count += self.host.in_shard(shard, |node| node.cold_replicas()).await.ok()? as u64;
-        }
-        Some(count)
-    }
-
-    /// Returns true if a running broker has records that may be only in an archive.
-    pub(super) async fn has_cold_records(&self) -> Result<bool, ArchiveError> {
-        let brokers = self.host.in_shard(FIRST_SHARD, |node| running_brokers(node)).await?;
-        let questions = brokers.into_iter().map(|at| self.ask(at, QuestionKind::CountCold(true)));
-        let silent =
-            || ArchiveError::Interrupted("a broker does not have this archive yet".to_owned());
-
-        let mut has_cold = false;
-        for reply in self.host.within(ROUND_MS, join_all(questions)).await.ok_or_else(silent)? {
-            let Ok(ReplyKind::Cold(count)) = reply else { return Err(silent()) };
-            has_cold |= count > 0;
-        }
-        Ok(has_cold)
     }
 }

@@ -77,6 +77,12 @@ pub struct Extent {
 }
 
 impl Extent {
+    /// Estimates the size of the batches that are among `offsets`.
+    pub fn bytes_within(&self, offsets: Range<u64>) -> u64 {
+        let count = self.end.min(offsets.end).saturating_sub(self.start.max(offsets.start));
+        (u128::from(self.bytes) * u128::from(count) / u128::from(self.end - self.start)) as u64
+    }
+
     /// Returns the extent of these batches and the following ones.
     pub fn followed_by(self, next: Self) -> Self {
         Self {
@@ -110,6 +116,13 @@ pub struct Segment {
     /// Size of the footer.
     #[prost(uint64, tag = "5")]
     pub footer_bytes: u64,
+}
+
+impl Segment {
+    /// Size of the object, which ends with the footer.
+    pub fn object_bytes(&self) -> u64 {
+        self.footer_position + self.footer_bytes
+    }
 }
 
 /// The record that a segment is in the bucket; feature level 11.
@@ -167,6 +180,13 @@ impl SegmentList {
     /// The highest name that was ever listed in this archive.
     pub fn last_name(&self) -> SegmentName {
         self.last_name
+    }
+
+    /// Returns the name for the next segment, without its random part. An archive that has lost
+    /// its points counts generations anew, so the list's own may be the higher one.
+    pub(crate) fn next_name(&self, generation: u64, term: u64, counter: u64) -> SegmentName {
+        let generation = generation.max(self.last_name.generation);
+        SegmentName { generation, term, counter, random: 0 }
     }
 
     /// The segments, in the order of their offsets.
@@ -264,6 +284,17 @@ mod tests {
         let name = SegmentName { counter, ..Default::default() };
         let extent = Extent { start, end, ..Default::default() };
         Archived { archive, segment: Some(Segment { name, extent, ..Default::default() }) }
+    }
+
+    #[test]
+    fn the_next_name_is_taken_although_the_archive_has_forgotten_its_generations() {
+        let mut list = SegmentList::default();
+        for (generation, end) in [(3, 10), (1, 20)] {
+            let mut next = record(7, 0, end - 10, end);
+            next.segment.as_mut().unwrap().name = list.next_name(generation, 5, end);
+            list.apply(&next, 0..20);
+        }
+        assert_eq!(offsets(&list), [(0, 10), (10, 20)]);
     }
 
     fn offsets(list: &SegmentList) -> Vec<(u64, u64)> {

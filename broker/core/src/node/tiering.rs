@@ -98,9 +98,12 @@ impl Node {
 
 /// Cold records.
 impl Node {
-    /// Number of the replicas here whose records may be only in an archive.
-    pub fn cold_replicas(&self) -> usize {
-        self.groups.values().filter(|group| group.has_cold_records()).count()
+    /// Returns a group here with cold records, and their archive, unless that is `except`.
+    pub fn cold_group(&self, except: u64) -> Option<(RaftGroupId, u64)> {
+        self.groups.values().find_map(|group| {
+            let state = group.machine().partition().filter(|state| state.has_cold_records())?;
+            Some((group.id(), state.segments.archive())).filter(|(_, archive)| *archive != except)
+        })
     }
 
     /// Lists the indexes of `archive` at which logs start that are led here.

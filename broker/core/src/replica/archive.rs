@@ -1,7 +1,6 @@
 //! The part of a replica in the archive: the segment that is due, and its piece of a journal.
 
 use crate::archive::pieces::{Base, Chain, PieceOrder, PiecePlan};
-use crate::archive::segments::SegmentName;
 use crate::archive::uploads::{Batches, Material, Upload, full_index};
 use crate::archive::{ArchiveLimits, LogSource};
 use crate::machine::metadata::state::ArchiveClaim;
@@ -15,6 +14,8 @@ use std::ops::Range;
 pub(crate) struct ArchiveProgress {
     /// An end of the log that no segment has reached, and the monotonic time at which it was seen.
     waiting: Option<(u64, u64)>,
+    /// Whether the last upload had new batches.
+    has_appended: bool,
     /// Whether a point needs the log as it is, so that it is neither truncated nor compacted.
     pub(crate) is_held: bool,
 }
@@ -60,14 +61,18 @@ impl Replica {
         self.advance_rewrite();
         let material = match index.filter(|_| !self.is_rewriting()) {
             Some(segments) => Material::Index(segments),
-            None => self.due_batches(claim.archive, limits, now_ms, ops).or_else(|| {
-                let offsets = self.next_rewrite(claim.archive, limits)?;
-                self.batches(offsets).map(Material::Replacement)
-            })?,
+            // They take turns, or a busy partition would never replace a segment.
+            None if self.archive.has_appended => self
+                .replacement(claim.archive, limits)
+                .or_else(|| self.due_batches(claim.archive, limits, now_ms, ops))?,
+            None => self
+                .due_batches(claim.archive, limits, now_ms, ops)
+                .or_else(|| self.replacement(claim.archive, limits))?,
         };
+        self.archive.has_appended = matches!(material, Material::Batches { .. });
 
-        let (generation, term, counter) = (claim.generation, self.term(), self.last_index());
-        let name = SegmentName { generation, term, counter, random: 0 };
+        let segments = &self.machine().partition()?.segments;
+        let name = segments.next_name(claim.generation, self.term(), self.last_index());
         let bytes = match &material {
             Material::Index(_) => 0,
             Material::Replacement(batches) => self.bytes_from(batches.offsets.start),
@@ -77,6 +82,11 @@ impl Replica {
             }
         };
         Some(Upload { group: self.id, name, material, bytes })
+    }
+
+    fn replacement(&mut self, archive: u64, limits: &ArchiveLimits) -> Option<Material> {
+        let offsets = self.next_rewrite(archive, limits)?;
+        self.batches(offsets).map(Material::Replacement)
     }
 
     fn due_batches(
@@ -98,7 +108,10 @@ impl Replica {
         let is_old = now_ms.saturating_sub(since_ms) >= limits.segment_ms;
         let pending = self.bytes_from(start);
         let end = if is_old {
-            self.checkpoint(ops);
+            // Only the last segment of a backlog reaches this checkpoint.
+            if pending <= limits.object_bytes {
+                self.checkpoint(ops);
+            }
             stable
         } else if pending < limits.object_bytes / 2 {
             return None;

@@ -78,10 +78,7 @@ impl Replica {
 
         let extents =
             self.known_segments().map(|segment| segment.extent).filter(|at| at.start < end);
-        let cold_bytes = |extent: Extent| {
-            let offsets = u128::from(extent.end.min(end) - extent.start);
-            (u128::from(extent.bytes) * offsets / u128::from(extent.end - extent.start)) as u64
-        };
+        let cold_bytes = |extent: Extent| extent.bytes_within(0..end);
         let mut log_bytes = log_bytes.saturating_sub(extents.clone().map(cold_bytes).sum());
         let mut append_time_ms = 0;
 

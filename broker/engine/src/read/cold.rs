@@ -107,13 +107,7 @@ impl PartitionReader {
     pub(crate) fn cold_bytes(&self) -> u64 {
         let Some(ColdRecords { segments, from, .. }) = self.cold_records(0) else { return 0 };
         let end = self.tail.local_start();
-
-        let cold_part = |extent: Extent| {
-            let offsets = extent.end.min(end).saturating_sub(extent.start.max(from));
-            let bytes = u128::from(extent.bytes) * u128::from(offsets);
-            (bytes / u128::from(extent.end - extent.start)) as u64
-        };
-        segments.segments().iter().map(|segment| cold_part(segment.extent)).sum()
+        segments.segments().iter().map(|segment| segment.extent.bytes_within(from..end)).sum()
     }
 
     /// Estimates the append time of a cold record from the bounds of its segment.

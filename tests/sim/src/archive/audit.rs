@@ -59,9 +59,8 @@ impl World {
 
         // The metadata says which of the other groups count.
         self.check_group(&point, METADATA_GROUP);
-        let recoveries = &self.archiving().audit.recoveries;
-        let meta = recoveries.iter().rev().find_map(|read| read.group.machine.metadata());
-        let meta = meta.expect("it was just read").clone();
+        let read = at_once(archive.group(METADATA_GROUP, &point.groups[&METADATA_GROUP.0]));
+        let meta = read.expect("it was checked").machine.metadata().expect("its kind").clone();
 
         let groups = point.groups.keys().copied().map(RaftGroupId);
         for group in groups.filter(|group| *group != METADATA_GROUP && !meta.is_deleted(*group)) {

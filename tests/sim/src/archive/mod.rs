@@ -39,6 +39,8 @@ use weir_core::machine::metadata::state::TopicSpec;
 
 /// Time after the last fault within which the archive must be current, ms.
 const CATCHES_UP_WITHIN_MS: u64 = 60_000;
+/// The clients go on for this long meanwhile. They can outpace the smallest objects.
+const LOAD_MS: u64 = 10_000;
 
 /// The archive of a cluster.
 pub(crate) struct Archiving {
@@ -208,12 +210,16 @@ impl World {
         }));
         let earlier = self.archived_points().len();
 
-        let deadline = self.now + CATCHES_UP_WITHIN_MS;
+        let (load_end, deadline) = (self.now + LOAD_MS, self.now + CATCHES_UP_WITHIN_MS);
         let mut has_set_clocks = false;
         while let Some(lack) = self.archiving().lack(earlier, &ends) {
             if !has_set_clocks && self.has_wrong_time() {
                 has_set_clocks = true;
                 self.set_all_clocks();
+            }
+
+            if self.now >= load_end {
+                self.lull(200);
             }
 
             let failure = self.archiving().failures.last().cloned();
@@ -222,7 +228,7 @@ impl World {
         }
     }
 
-    /// Sweeps and the first point wait for a confirmed time that is not behind the last point.
+    /// Sweeps, promotions and the first point wait for a confirmed time that is not behind the last point.
     fn has_wrong_time(&mut self) -> bool {
         let last_ms = self.archived_points().last().map_or(0, |point| point.time_ms);
         let controller = self.controller().and_then(|at| self.hosts[&at].node());

@@ -16,6 +16,8 @@ use weir_core::machine::metadata::state::{Broker, MetadataState};
 const TURN_MS: u64 = 20;
 /// Time after the last fault within which a promotion must end, ms.
 const PROMOTED_WITHIN_MS: u64 = 60_000;
+/// Time after which an administrator corrects the clocks for which a promotion waits.
+const CLOCKS_CORRECTED_AFTER_MS: u64 = 10_000;
 
 /// Where a standby keeps its archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,7 +149,12 @@ impl World {
     pub fn await_promotion(&mut self, predecessor: &mut World) {
         self.heal_bucket();
         let deadline = self.now + PROMOTED_WITHIN_MS;
+        let mut correction = Some(self.now + CLOCKS_CORRECTED_AFTER_MS);
         while !self.is_promoted() {
+            if correction.take_if(|at| self.now >= *at && self.has_wrong_time()).is_some() {
+                self.set_all_clocks();
+            }
+
             let failure = self.archiving().failures.last().cloned();
             assert!(self.now < deadline, "it is not promoted; the last failure is {failure:?}");
             self.heal();

@@ -197,6 +197,21 @@ fn a_missing_index_is_uploaded_again() {
 }
 
 #[test]
+fn a_missing_segment_is_uploaded_again_although_new_ones_are_always_due() {
+    let usual = small_settings();
+    let limits = ArchiveLimits { segment_ms: 0, merge_bytes: 0, ..usual.limits };
+    let mut world = World::new(1, 3, 3).with_archive(Settings { limits, ..usual });
+    world.run(3_000, Faults::None);
+
+    let lost = listed(&world)[0];
+    world.bucket().lose(&segment_key(world.group(), lost.name));
+    world.run(12_000, Faults::None);
+
+    assert!(listed(&world)[0].name > lost.name && world.archive_state() == Some(State::Current));
+    finish(&mut world);
+}
+
+#[test]
 fn a_second_cluster_writes_nothing_to_the_archive_of_the_first() {
     let mut first = archived(1, 3);
     first.run(3_000, Faults::None);
@@ -267,6 +282,22 @@ fn fences(mut faster: World, slower: &mut World, points: usize) {
 fn a_clone_is_fenced_and_keeps_its_records_on_disk() {
     let (original, mut clone) = original_and_clone(1);
     fences(original, &mut clone, 7);
+}
+
+#[test]
+fn a_clone_that_accepts_a_loss_leaves_the_archive_to_the_running_original() {
+    let (mut original, mut clone) = original_and_clone(1);
+    run_until(&mut original, |world| world.archived_points().len() == 7);
+    (2..=3).for_each(|broker| clone.lose_volume(BrokerId(broker)));
+    clone.accept_data_loss("rehearsal").unwrap();
+
+    for _ in 0..200 {
+        clone.run(100, Faults::None);
+        original.run(100, Faults::None);
+    }
+    assert_eq!(clone.archive_state(), Some(State::Behind));
+    assert_eq!(clone.archived_points().len(), 5);
+    finish(&mut original);
 }
 
 #[test]

@@ -1,0 +1,158 @@
+//! The checks before a cluster follows another URL. No record may be left behind.
+
+use super::Archiver;
+use super::messages::{ColdGroup, QuestionKind, ReplyKind};
+use super::ownership::Newest;
+use crate::ArchiveError;
+use crate::format::{GroupRecord, Point, Root, SEGMENTS, segment_key};
+use futures::future::join_all;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::machine::metadata::state::{ArchiveClaim, Assignment, MetadataState};
+
+/// Time for the answer of a broker.
+const ANSWER_MS: u64 = 2_000;
+/// Limit of the groups that are read at one time.
+const GROUPS_MAX: usize = 8;
+
+impl Archiver {
+    /// Refuses to leave an archive that has the only copy of a record, or a final point. Returns its
+    /// id if only its root is missing.
+    pub(super) async fn needed_archive(
+        &self,
+        meta: &MetadataState,
+        found: Option<&Root>,
+    ) -> Result<Option<u64>, ArchiveError> {
+        let found_id = found.map_or(0, |root| root.id);
+        let Some(left) = meta.archive().filter(|claim| claim.archive != found_id) else {
+            return Ok(None);
+        };
+        if left.is_demoted && !left.is_replaced && left.url != self.settings.url {
+            return Err(ArchiveError::Unsuitable(format!(
+                "a standby may still take the final point in {}; return to that url, and remove \
+                 demoted first",
+                left.url
+            )));
+        }
+
+        let Some(cold) = self.cold_group(meta, found_id).await? else { return Ok(None) };
+        let claim = meta.claim_to(cold.archive).unwrap_or(left);
+        if found.is_none() && claim.url == self.settings.url {
+            let newest = self.find_newest(&self.archive, &Newest::default()).await?;
+            if newest.point.is_some_and(|point| point.archive == cold.archive) {
+                return Ok(Some(cold.archive));
+            }
+        }
+
+        let topic = meta.groups.get(&cold.group).map(|group| group.topic);
+        let topic = meta.topics.values().find(|known| Some(known.id) == topic);
+        let topic = topic.map_or("a topic", |topic| &topic.name);
+        Err(ArchiveError::Unsuitable(self.why_needed(claim, topic)))
+    }
+
+    fn why_needed(&self, claim: &ArchiveClaim, topic: &str) -> String {
+        let ArchiveClaim { url, number, .. } = claim;
+        let remedy = if *url == self.settings.url {
+            "its objects are gone; bring them back, or give these records up with weir topic trim"
+                .to_owned()
+        } else if claim.is_fenced {
+            format!("copy its objects to this url, except the points from {number} on")
+        } else {
+            "return to that url, or copy all its objects to this one".to_owned()
+        };
+        format!("some records, such as those of {topic}, are only in {url}; {remedy}")
+    }
+
+    /// Returns a group with cold records, `except` in one archive. A majority of each must answer.
+    async fn cold_group(
+        &self,
+        meta: &MetadataState,
+        except: u64,
+    ) -> Result<Option<ColdGroup>, ArchiveError> {
+        let ask = async |broker: u64| {
+            let reply = self.ask(BrokerId(broker), QuestionKind::FindCold(except));
+            (broker, self.host.within(ANSWER_MS, reply).await)
+        };
+
+        let mut answered = BTreeSet::new();
+        for (broker, reply) in join_all(meta.running_brokers().map(|at| ask(at.id))).await {
+            let Some(Ok(ReplyKind::Cold(cold))) = reply else { continue };
+            if cold.archive != 0 {
+                return Ok(Some(cold));
+            }
+            answered.insert(broker);
+        }
+
+        let has_majority = |Assignment { replicas, .. }: &Assignment| {
+            replicas.iter().filter(|at| answered.contains(&at.broker)).count() > replicas.len() / 2
+        };
+        if meta.groups.values().filter(|group| !group.is_volatile).all(has_majority) {
+            return Ok(None);
+        }
+        let text = "the earlier archive may have the only copy of records; waiting for the brokers \
+                    that are down, or do not have this url yet";
+        Err(ArchiveError::Interrupted(text.to_owned()))
+    }
+
+    /// Looks for such a group among the replicas here.
+    pub(super) async fn find_cold(&self, except: u64) -> Option<ColdGroup> {
+        for shard in 0..self.host.shards().count() {
+            let found = self.host.in_shard(shard, move |node| node.cold_group(except));
+            if let Some((RaftGroupId(group), archive)) = found.await.ok()? {
+                return Some(ColdGroup { archive, group });
+            }
+        }
+        Some(ColdGroup::default())
+    }
+
+    /// Refuses a copy of the cluster's archive that is outdated or incomplete. The partitions list
+    /// its segments, and would leave their records to them.
+    pub(super) async fn check_copy(
+        &self,
+        claim: Option<&ArchiveClaim>,
+        newest: &Newest,
+    ) -> Result<(), ArchiveError> {
+        let Some(claim) = claim.filter(|claim| claim.url != self.settings.url) else {
+            return Ok(());
+        };
+
+        // The last claim may have no point.
+        let lack = match &newest.point {
+            _ if newest.number + 1 < claim.number => "its last points are missing".to_owned(),
+            None => return Ok(()),
+            Some(point) => match self.find_all_segments(point).await {
+                Err(error) if error.is_damage() => error.to_string(),
+                other => return other,
+            },
+        };
+        Err(ArchiveError::Unsuitable(format!(
+            "this copy of {} is incomplete: {lack}; copy the remaining objects, or return to that url",
+            claim.url
+        )))
+    }
+
+    async fn find_all_segments(&self, point: &Point) -> Result<(), ArchiveError> {
+        let sizes = &BTreeMap::from_iter(self.archive.list(SEGMENTS).await?);
+
+        let find = |(id, record): (u64, GroupRecord)| async move {
+            let group = RaftGroupId(id);
+            let (recovered, _memory) = self.read_group(group, &record).await?;
+            let Some(state) = recovered.machine.partition() else { return Ok(()) };
+
+            let listed = state.segments.segments_in(point.archive);
+            for segment in self.archive.expand(group, listed, state.cut.offset).await? {
+                let key = segment_key(group, segment.name);
+                if sizes.get(&key) != Some(&segment.object_bytes()) {
+                    return Err(ArchiveError::missing(&key));
+                }
+            }
+            Ok(())
+        };
+        stream::iter(point.groups.clone())
+            .map(find)
+            .buffer_unordered(GROUPS_MAX)
+            .try_collect()
+            .await
+    }
+}

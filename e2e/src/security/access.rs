@@ -43,7 +43,7 @@ pub async fn grant_and_withdraw(k: &Kubernetes) -> anyhow::Result<()> {
     k.reason_is::<Subscription>(BILLING, "copy", "Serving").await?;
     let begun = Instant::now();
     k.api::<AccessPolicy>().delete("billing", &DeleteParams::default()).await?;
-    ends_with(stream, Code::PermissionDenied).await?;
+    ends_with(k, &token, stream, Code::PermissionDenied).await?;
     println!("a grant acted after {granted:.1?}, its deletion after {:.1?}", begun.elapsed());
     k.reason_is::<Subscription>(BILLING, "copy", "AccessDenied").await?;
     let subscriptions: Api<Subscription> = Api::namespaced(k.client.clone(), BILLING);
@@ -67,7 +67,7 @@ pub async fn suggest(k: &Kubernetes) -> anyhow::Result<()> {
     let enforce = json!({"mode": "Enforce", "administrators": before["administrators"]});
     k.change_cluster(json!({"authorization": enforce})).await?;
     k.settings_are_loaded().await?;
-    ends_with(not_suggested, Code::PermissionDenied).await?;
+    ends_with(k, &other, not_suggested, Code::PermissionDenied).await?;
     read_orders(k, &token).await.context(suggested)?;
     println!("the policy of `weir access suggest` admits what mode Audit had served");
     k.api::<AccessPolicy>().delete_collection(&Default::default(), &Default::default()).await?;
@@ -125,7 +125,7 @@ pub async fn revoke(k: &Kubernetes) -> anyhow::Result<()> {
         if let Some(replicas) = replicas {
             scale_operator(k, replicas).await?;
         }
-        ends_with(stream, Code::Unauthenticated).await?;
+        ends_with(k, &token, stream, Code::Unauthenticated).await?;
         let since = if is_operator_down { "the operator was started" } else { "the deletion" };
         println!("the stream of a deleted account ended {:.1?} after {since}", begun.elapsed());
         for channel in k.client_channels().await? {
@@ -142,28 +142,49 @@ pub async fn revoke(k: &Kubernetes) -> anyhow::Result<()> {
 
 /// Waits until a broker lets the token follow a partition of the topic `orders`.
 async fn read_orders(k: &Kubernetes, token: &str) -> anyhow::Result<Streaming<v1::FetchResponse>> {
+    open_orders(k, token, None).await?.context("a stream")
+}
+
+/// As [`read_orders`]. Returns `None` once a broker refuses with the `expected` code.
+async fn open_orders(
+    k: &Kubernetes,
+    token: &str,
+    expected: Option<Code>,
+) -> anyhow::Result<Option<Streaming<v1::FetchResponse>>> {
     let (channels, found) = (k.client_channels().await?, Cell::new(None));
     let request =
         v1::FetchRequest { topic: "weir/orders".into(), partition: Some(0), ..Default::default() };
     k.until("the topic can be read", LONG, async || {
         for mut log in channels.iter().cloned().map(LogClient::new) {
-            if let Ok(response) = log.fetch_stream(with_token(token, request.clone())).await {
-                found.set(Some(response.into_inner()));
-                return Some(());
+            match log.fetch_stream(with_token(token, request.clone())).await {
+                Ok(response) => found.set(Some(response.into_inner())),
+                Err(status) if Some(status.code()) == expected => {}
+                Err(_) => continue,
             }
+            return Some(());
         }
         None
     })
     .await?;
-    found.take().context("a stream")
+    Ok(found.take())
 }
 
-async fn ends_with(mut stream: Streaming<v1::FetchResponse>, code: Code) -> anyhow::Result<()> {
+/// If the leader changes first, it follows the new one, as a client would.
+async fn ends_with(
+    k: &Kubernetes,
+    token: &str,
+    mut stream: Streaming<v1::FetchResponse>,
+    code: Code,
+) -> anyhow::Result<()> {
     let until = tokio::time::Instant::now() + LONG;
     loop {
         match tokio::time::timeout_at(until, stream.message()).await.context("the stream ends")? {
             Ok(Some(_)) => {}
             Err(status) if status.code() == code => return Ok(()),
+            Err(status) if status.code() == Code::FailedPrecondition => {
+                let Some(next) = open_orders(k, token, Some(code)).await? else { return Ok(()) };
+                stream = next;
+            }
             other => bail!("the stream ended with {other:?} instead of {code:?}"),
         }
     }

@@ -8,7 +8,7 @@ use std::process::Command;
 use tempfile::TempDir;
 use weir_client::Client;
 use weir_harness::Cluster;
-use weir_proto::v1::ArchiveState;
+use weir_proto::v1::{ArchiveState, ArchiveStatus};
 
 /// A broker whose settings name the archive `first`, where the records of `t` are cold.
 struct Archived {
@@ -130,7 +130,7 @@ async fn a_cluster_from_a_snapshot_continues_in_a_copy_without_the_later_points(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn points_continue_after_an_accepted_loss_has_taken_the_last_claims() {
+async fn a_copy_that_accepts_a_loss_continues_the_archive_only_once_the_original_has_ended() {
     let folder = tempfile::tempdir().unwrap();
     let [bucket, snapshot] = ["bucket", "snapshot"].map(|name| folder.path().join(name));
     let (cluster, client) = launch(archiving(3, &bucket));
@@ -138,14 +138,19 @@ async fn points_continue_after_an_accepted_loss_has_taken_the_last_claims() {
     let stopped = cluster.stop();
     copy(stopped.data.path(), &snapshot);
 
-    let (cluster, client) = launch(stopped);
+    let (original, client) = launch(stopped);
     points_continue(&client, 3).await;
-    drop(cluster.stop());
 
     for lost in ["weir-1", "weir-2"] {
         fs::remove_dir_all(snapshot.join(lost)).unwrap();
     }
     let rescued = archiving(3, &bucket).data(&snapshot).env("WEIR_ACCEPT_DATA_LOSS", "outage");
-    let (_cluster, client) = launch(rescued);
-    points_continue(&client, 1).await;
+    let (_rescued, copy) = launch(rescued);
+    let waits = |status: &ArchiveStatus| status.message.contains("after the accepted loss");
+    status_shows(&copy, "the copy waits", waits).await;
+    points_continue(&client, 10).await;
+    status_shows(&copy, "the copy still waits", waits).await;
+
+    drop(original.stop());
+    points_continue(&copy, 1).await;
 }

@@ -10,6 +10,7 @@ use crate::node::repair_state::{Attempt, HeldLog, Search, UnsyncedRepair};
 use crate::repair::choice::{Cleaning, Unfit, Wanted};
 use crate::repair::message::{EntryCopy, RepairMessage};
 use crate::repair::reads::{Readable, RepairOutcome, RepairRead, Unreadable};
+use crate::replica::Replica;
 use crate::storage::{StoreError, WriteOp};
 use raft::eraftpb::Entry;
 use std::collections::BTreeSet;
@@ -350,11 +351,18 @@ impl Node {
         id: RaftGroupId,
         index: u64,
         error: StoreError,
-        needs_new_replica: bool,
+        mut needs_new_replica: bool,
     ) -> Option<()> {
         let list = self.repairs.worklists.get_mut(&id)?;
         let is_first = list.failed().contains(index) && !list.has_lasting_failure;
         list.has_lasting_failure |= is_first;
+
+        let is_tiered = |group: &&mut Replica| list.has_lasting_failure && group.has_cold_records();
+        if let Some(group) = self.groups.get_mut(&id).filter(is_tiered) {
+            needs_new_replica |= group.abandon_if_cold(index);
+            // If a read fails, the next turn repeats the removal.
+            let _ = group.remove_cut(&mut self.ops);
+        }
         list.fail(index, needs_new_replica);
 
         // With a later checkpoint, a start does not need the entry, and retention can remove it.

@@ -75,7 +75,8 @@ impl Replica {
         let mut points = self.log().checkpoints().iter().skip(1).rev();
         let point = if self.profile().has_readers {
             let state = self.machine().partition()?;
-            let local = state.cut.offset + 1..=state.segments.local_cut().removed_offset;
+            let removed_offset = state.segments.local_cut().removed_offset;
+            let local = state.cut.offset + 1..=removed_offset.max(self.tiering.abandoned_offset);
             points.find(|c| c.index <= state.cut.index || local.contains(&c.next_offset))
         } else if self.machine().level() >= LEVEL_ASSIGNMENTS {
             // Not the newest: a follower that lacks a few entries should not need the whole state.

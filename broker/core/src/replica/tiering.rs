@@ -17,6 +17,8 @@ pub(crate) struct Tiering {
     proposed: (u64, LocalCut),
     /// The segments below the first listed index, so that retention need not wait for all of them.
     finer: Vec<Segment>,
+    /// Offset before which only this replica removes its records, because an entry is damaged.
+    pub(super) abandoned_offset: u64,
 }
 
 /// The start of the log, and its cold part.
@@ -137,6 +139,21 @@ impl Replica {
         let recorded = self.recorded_offset(spec);
         let is_due = |c: &CheckpointInfo| c.next_offset <= recorded && (is_old(c) || is_excess(c));
         self.sized_checkpoints().rfind(is_due).map_or(0, |c| c.next_offset)
+    }
+
+    /// Lets the log begin behind a damaged entry if its records are cold, because replicas that have
+    /// joined since cannot lend it. Returns true if it may be cold, and no checkpoint here fits.
+    pub(crate) fn abandon_if_cold(&mut self, index: u64) -> bool {
+        let cold_offset = self.machine().partition().map_or(0, |at| at.segments.cold_offset());
+        let checkpoints = self.log().checkpoints();
+        let before = checkpoints.iter().rfind(|c| c.index < index).map(|c| c.next_offset);
+        let behind = checkpoints.iter().find(|c| c.index >= index).map(|c| c.next_offset);
+
+        let Some(offset) = behind.filter(|offset| *offset <= cold_offset) else {
+            return before.is_some_and(|offset| offset < cold_offset);
+        };
+        self.tiering.abandoned_offset = self.tiering.abandoned_offset.max(offset);
+        false
     }
 
     /// Proposes a cut, unless it changes nothing or is under way. Returns true if it has done so.

@@ -7,6 +7,7 @@ use weir_core::archive::ArchiveLimits;
 use weir_core::archive::segments::Segment;
 use weir_core::balance::status::ManualMove;
 use weir_sim::archive::small_settings;
+use weir_store::mem::Part;
 
 const FOREVER_MS: u64 = 1 << 40;
 
@@ -212,6 +213,21 @@ fn a_missing_segment_is_uploaded_again_although_new_ones_are_always_due() {
 }
 
 #[test]
+fn a_damaged_entry_that_newer_replicas_lack_is_left_to_the_archive() {
+    let mut world = archived(1, 3);
+    world.run(8_000, Faults::None);
+    for lost in 2..=3 {
+        world.lose_volume(BrokerId(lost));
+        world.finish();
+    }
+    assert_eq!(world.local_starts().iter().filter(|start| **start == 0).count(), 1);
+
+    world.damage(BrokerId(1), 5, Part::Payload);
+    finish(&mut world);
+    assert!(!world.local_starts().contains(&0));
+}
+
+#[test]
 fn a_second_cluster_writes_nothing_to_the_archive_of_the_first() {
     let mut first = archived(1, 3);
     first.run(3_000, Faults::None);
@@ -285,22 +301,6 @@ fn a_clone_is_fenced_and_keeps_its_records_on_disk() {
 }
 
 #[test]
-fn a_clone_that_accepts_a_loss_leaves_the_archive_to_the_running_original() {
-    let (mut original, mut clone) = original_and_clone(1);
-    run_until(&mut original, |world| world.archived_points().len() == 7);
-    (2..=3).for_each(|broker| clone.lose_volume(BrokerId(broker)));
-    clone.accept_data_loss("rehearsal").unwrap();
-
-    for _ in 0..200 {
-        clone.run(100, Faults::None);
-        original.run(100, Faults::None);
-    }
-    assert_eq!(clone.archive_state(), Some(State::Behind));
-    assert_eq!(clone.archived_points().len(), 5);
-    finish(&mut original);
-}
-
-#[test]
 fn a_running_cluster_loses_the_race_for_a_point_and_is_fenced() {
     let (mut original, clone) = original_and_clone(1);
     run_until(&mut original, |world| claimed_point(world) == 6);
@@ -342,11 +342,12 @@ fn an_emptied_bucket_is_filled_again() {
 fn retention_removes_cold_records_below_an_index() {
     let world = World::new(1, 3, 3).with_topics(|spec| spec.retention_ms = 15_000);
     let mut world = tiered(world);
-    world.run(16_000, Faults::None);
+    world.run(18_000, Faults::None);
 
-    for _ in 0..4 {
+    // One check may meet an index that is not read yet.
+    for _ in 0..2 {
         let before = leader(&world).log().tail().start_offset();
-        world.run(6_000, Faults::None);
+        world.run(11_000, Faults::None);
         assert!(leader(&world).log().tail().start_offset() > before, "it stays at {before}");
     }
 

@@ -145,8 +145,15 @@ async fn a_clone_of_a_volume_is_fenced() {
 
     let (_original, client) = launch(stopped);
     points_continue(&client, 3).await;
-    let (_clone, clone) = launch(archiving(1, &bucket).data(&copy));
-    has_state(&clone, ArchiveState::Fenced).await;
+    let clone = archiving(1, &bucket).data(&copy).start();
+
+    // The clone names the original's address at first, and a client would stay with that.
+    eventually("the clone is fenced", async || {
+        let fresh = weir_client::Client::new(&clone.servers).unwrap();
+        let status = refreshed(&fresh).await.metadata.archive.clone();
+        status.is_some_and(|status| status.state() == ArchiveState::Fenced)
+    })
+    .await;
     points_continue(&client, 2).await;
 }
 

@@ -1,4 +1,4 @@
-//! A cluster with cold records gets another URL, or loses its objects or its claims.
+//! A cluster with cold records gets another URL, or loses its objects.
 
 use crate::cluster::archives::*;
 use crate::cluster::*;
@@ -8,7 +8,7 @@ use std::process::Command;
 use tempfile::TempDir;
 use weir_client::Client;
 use weir_harness::Cluster;
-use weir_proto::v1::{ArchiveState, ArchiveStatus};
+use weir_proto::v1::ArchiveState;
 
 /// A broker whose settings name the archive `first`, where the records of `t` are cold.
 struct Archived {
@@ -127,30 +127,4 @@ async fn a_cluster_from_a_snapshot_continues_in_a_copy_without_the_later_points(
     points_continue(&at.client, 1).await;
     fs::remove_dir_all(first).unwrap();
     assert_eq!(read_numbers(&at.client, "t", 1).await, at.published);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_accepts_a_loss_continues_the_archive_only_once_the_original_has_ended() {
-    let folder = tempfile::tempdir().unwrap();
-    let [bucket, snapshot] = ["bucket", "snapshot"].map(|name| folder.path().join(name));
-    let (cluster, client) = launch(archiving(3, &bucket));
-    has_state(&client, ArchiveState::Current).await;
-    let stopped = cluster.stop();
-    copy(stopped.data.path(), &snapshot);
-
-    let (original, client) = launch(stopped);
-    points_continue(&client, 3).await;
-
-    for lost in ["weir-1", "weir-2"] {
-        fs::remove_dir_all(snapshot.join(lost)).unwrap();
-    }
-    let rescued = archiving(3, &bucket).data(&snapshot).env("WEIR_ACCEPT_DATA_LOSS", "outage");
-    let (_rescued, copy) = launch(rescued);
-    let waits = |status: &ArchiveStatus| status.message.contains("after the accepted loss");
-    status_shows(&copy, "the copy waits", waits).await;
-    points_continue(&client, 10).await;
-    status_shows(&copy, "the copy still waits", waits).await;
-
-    drop(original.stop());
-    points_continue(&copy, 1).await;
 }

@@ -274,3 +274,23 @@ async fn an_id_is_refused_while_a_majority_answers_and_does_not_act_later() {
     replicated(&client).await;
     assert_has(&client, "t", 0..110).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn points_continue_after_an_accepted_loss_has_taken_the_last_claims() {
+    let (mut brokers, client) = Brokers::secure();
+    let mut arguments = brokers.arguments[0].iter().skip_while(|word| *word != "--settings");
+    let file = arguments.nth(1).unwrap();
+    let bucket = brokers.path("bucket", 0);
+    let section = format!("archive: {{url: 'file://{}', interval: 1s}}", bucket.display());
+    fs::write(file, format!("{}\n{section}\n", fs::read_to_string(file).unwrap())).unwrap();
+    archives::points_continue(&client, 1).await;
+
+    brokers.running.remove(&0);
+    archives::points_continue(&client, 3).await;
+    brokers.running.clear();
+    (1..3).for_each(|at| brokers.empty_disk(at));
+
+    brokers.start(0..3, &accept());
+    brokers.logs(0, "after the accepted loss, points continue once").await;
+    archives::points_continue(&client, 1).await;
+}

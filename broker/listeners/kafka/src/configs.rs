@@ -8,6 +8,7 @@ use crate::group_configs;
 use crate::limits::{Close, check_elements};
 use crate::topic_configs::{Config, Configs, Type, type_of};
 use crate::topics::{self, CONTROLLER_TIMEOUT, SOURCE_DEFAULT, SOURCE_TOPIC, once_each};
+use std::time::Duration;
 use tokio::time::Instant;
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::groups::{GroupConfig, GroupName};
@@ -77,13 +78,14 @@ fn group_error(error: Error) -> AdminError {
 fn find(
     cx: &RequestContext,
     resource: &DescribeConfigsResource,
+    feature_level: u32,
 ) -> Result<Vec<Config>, AdminError> {
     match resource.resource_type {
         TOPIC => {
             let name = cx.topic_name(&resource.resource_name)?;
             let topic = cx.broker.listed_topic(&cx.session, Action::Describe, &name);
             let topic = topic.map_err(|e| AdminError::new(errors::of_lookup(e.kind), e.message))?;
-            Ok(Configs::of(&topic.spec).all().collect())
+            Ok(Configs::of(&topic.spec).shown_at(feature_level).all().collect())
         }
         // the empty name asks for the values that were set for all brokers
         BROKER if resource.resource_name.is_empty() => of_broker(cx).map(|_| Vec::new()),
@@ -146,10 +148,12 @@ pub(crate) async fn describe(
     check_elements(cx, request.resources.len())?;
     let check_once =
         once_each(request.resources.iter().map(|r| (r.resource_type, &r.resource_name)));
+    let level = cx.broker.feature_level_within(Duration::ZERO).await;
     let mut results = Vec::new();
     for resource in &request.resources {
         let DescribeConfigsResource { resource_type, resource_name, configuration_keys } = resource;
-        let found = check_once((*resource_type, resource_name)).and_then(|()| find(cx, resource));
+        let found =
+            check_once((*resource_type, resource_name)).and_then(|()| find(cx, resource, level));
         let (error_code, error_message) = outcome(cx, &found).await;
         let keys = configuration_keys.as_deref().unwrap_or_default();
         let is_asked = |c: &Config| keys.is_empty() || keys.iter().any(|key| **key == *c.name);

@@ -146,6 +146,30 @@ impl Configs {
         Ok(TopicSpec { local_retention_ms: 0, local_retention_bytes: 0, ..spec })
     }
 
+    /// Forgets local limits that are only annotations although the level has real ones. They were
+    /// set below that level, or removed through another protocol.
+    pub(crate) fn shown_at(mut self, feature_level: u32) -> Self {
+        let configs = &mut self.annotation.configs;
+        for (name, local, bounds) in [
+            ("local.retention.ms", self.spec.local_retention_ms, limits::LOCAL_RETENTION),
+            (
+                "local.retention.bytes",
+                self.spec.local_retention_bytes,
+                limits::LOCAL_RETENTION_BYTES,
+            ),
+        ] {
+            let given = configs.get(name).and_then(|text| limit(text.parse().ok()?, bounds));
+            if feature_level >= levels::ARCHIVE && given.is_some() && local.is_none() {
+                configs.remove(name);
+            }
+        }
+        self
+    }
+
+    pub(crate) fn has_local_limit(&self) -> bool {
+        self.spec.local_retention_ms.or(self.spec.local_retention_bytes).is_some()
+    }
+
     /// Refuses a local limit above the whole one. As in Kafka, this needs `remote.storage.enable`.
     fn check_local_limits(&self) -> Result<(), Error> {
         let given = |name: &str| self.annotation.configs.get(name).map_or("", String::as_str);
@@ -360,7 +384,7 @@ mod tests {
         ] {
             let mut configs = new();
             configs.set(name, given).unwrap();
-            let mut stored = Configs::of(&configs.stored().unwrap());
+            let mut stored = Configs::of(&configs.stored().unwrap()).shown_at(levels::ARCHIVE);
             assert_eq!(own(&stored), [(name, shown.to_owned())]);
             stored.reset(name, &new().spec);
             assert_eq!(stored.stored().unwrap(), new().stored().unwrap(), "{name}");
@@ -376,14 +400,16 @@ mod tests {
     }
 
     #[test]
-    fn a_local_limit_is_stored_and_shown_below_the_level_of_archives() {
+    fn a_local_limit_without_effect_is_shown_only_below_the_level_of_archives() {
         let mut configs = new();
         configs.set("local.retention.ms", "7200000").unwrap();
         assert_eq!(configs.stored_at(levels::ARCHIVE).unwrap().local_retention_ms, 7_200_000);
 
         let earlier = configs.stored_at(levels::ARCHIVE - 1).unwrap();
         assert_eq!(earlier.local_retention_ms, 0);
-        assert_eq!(own(&Configs::of(&earlier)), [("local.retention.ms", "7200000".to_owned())]);
+        let shown_at = |level| own(&Configs::of(&earlier).shown_at(level));
+        assert_eq!(shown_at(levels::ARCHIVE - 1), [("local.retention.ms", "7200000".to_owned())]);
+        assert_eq!(shown_at(levels::ARCHIVE), []);
     }
 
     #[test]

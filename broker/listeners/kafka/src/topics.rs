@@ -81,7 +81,8 @@ async fn store(
     validate_only: bool,
     deadline: Instant,
 ) -> Result<(), AdminError> {
-    let wait_max = deadline.saturating_duration_since(Instant::now());
+    let time_left = deadline.saturating_duration_since(Instant::now());
+    let wait_max = if configs.has_local_limit() { time_left } else { Duration::ZERO };
     let spec = configs.stored_at(cx.broker.feature_level_within(wait_max).await)?;
     let change = ApplyTopic { name: name.into(), spec, ..Default::default() };
     let attempt = || async {

@@ -267,6 +267,22 @@ async fn deleting_an_unknown_configuration_does_not_refuse_the_other_changes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_local_limit_that_another_protocol_has_removed_is_not_shown() {
+    let broker = single().await;
+    let mut client = Client::of(&broker.running).await;
+    let created = client.call(7, &creation("t", (1, 1), &[("local.retention.ms", "60000")])).await;
+    assert_eq!(created.topics[0].error_code, Code::NONE);
+    assert_eq!(own_configs(&mut client).await, "local.retention.ms=60000");
+
+    let spec = v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() };
+    let topic = weir_harness::requests::topic("t", spec);
+    AdminClient::new(broker.operator().await).apply_topic(topic).await.unwrap();
+
+    assert_eq!(own_configs(&mut client).await, "");
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_resources_declare_is_not_changed_by_clients() {
     let broker = single().await;
     let spec = Some(v1::TopicSpec { partitions: 1, replicas: 1, ..Default::default() });

@@ -6,6 +6,7 @@ use crate::cluster::archives::{
 use crate::cluster::writer::{Writer, check};
 use crate::cluster::{launch, make_topic, metadata_shows, refreshed};
 use std::fs;
+use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 use weir_client::Client;
 use weir_harness::s3::S3;
@@ -86,6 +87,16 @@ async fn a_wrong_address_is_named_and_the_broker_serves() {
     assert!(status.message.contains("AWS_ENDPOINT_URL"), "{status:?}");
     make_topic(&client, "t", 1, 1).await;
     assert!(cluster.metric(0, r#"weir_archive_point_age_seconds{exact="false"}"#).await > 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_brokers_user_can_enter_a_folder_that_they_create() {
+    let parent = tempfile::tempdir().unwrap();
+    let folder = parent.path().join("archives/first");
+    let (_cluster, client) = launch(archiving(3, &folder));
+
+    has_state(&client, ArchiveState::Current).await;
+    assert_eq!(folder.metadata().unwrap().mode() & 0o777, 0o700);
 }
 
 #[test]

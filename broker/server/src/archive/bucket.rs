@@ -1,14 +1,16 @@
 //! The archive's objects in a real bucket or folder.
 
+use crate::data_dir;
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use weir_archive::{Archive, Objects};
-use weir_bucket::{Client, Failure, Folder, Url, without_credentials};
+use weir_bucket::{Client, Folder, Url, without_credentials};
 use weir_engine::metrics::Metrics;
 use weir_security::settings::SOURCE_PREFIX;
 
@@ -97,7 +99,19 @@ impl<C: Fn(&'static str, bool)> BucketObjects<C> {
         Ok(self.folder.get_or_init(|| opened))
     }
 
-    async fn request<'a, T, R: Future<Output = Result<T, Failure>>>(
+    /// Creates the directory of a `file://` URL as that of data: the archive has secrets.
+    async fn create_directory(&self) -> anyhow::Result<()> {
+        let Ok(Url::File(path)) = self.url.parse() else { return Ok(()) };
+        let create = move || match path.symlink_metadata() {
+            Ok(_) => Ok(()),
+            Err(_) => {
+                data_dir::create(&path).with_context(|| format!("cannot use {}", path.display()))
+            }
+        };
+        tokio::task::spawn_blocking(create).await?
+    }
+
+    async fn request<'a, T, E: Display, R: Future<Output = Result<T, E>>>(
         &'a self,
         operation: &'static str,
         key: &str,
@@ -108,7 +122,7 @@ impl<C: Fn(&'static str, bool)> BucketObjects<C> {
 
         let limit = REQUEST_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
         let outcome = match tokio::time::timeout(limit, request(folder)).await {
-            Ok(outcome) => outcome.map_err(|failure| failure.to_string()),
+            Ok(outcome) => outcome.map_err(|failure| format!("{failure:#}")),
             Err(_) => Err(format!(
                 "the request to {operation} {key} has not ended within {} s; check the store and \
                  the network",
@@ -128,7 +142,10 @@ impl<C: Fn(&'static str, bool) + Send + Sync> Objects for BucketObjects<C> {
         parts: Vec<Bytes>,
     ) -> BoxFuture<'a, Result<bool, String>> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
-        Box::pin(self.request("create", key, bytes, move |folder| folder.create(key, parts)))
+        Box::pin(self.request("create", key, bytes, move |folder| async move {
+            self.create_directory().await?;
+            anyhow::Ok(folder.create(key, parts).await?)
+        }))
     }
 
     fn get<'a>(

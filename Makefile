@@ -171,7 +171,7 @@ azurite:
 # NATS needs Go, too, in a newer version than Debian has.
 bench: PACKAGES += $(if $(filter all systems share share-groups kafka-tools kafka-latency rabbitmq-client rocketmq-client,$(WHAT)),default-jdk-headless maven)
 bench: PACKAGES += $(if $(filter all embedded zmq-proxy,$(WHAT)),libzmq3-dev)
-bench: build $(if $(filter all services,$(WHAT)),deps-clients) ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
+bench: build $(if $(filter all services,$(WHAT)),deps-clients) $(if $(filter all cold-reads,$(WHAT)),weed) ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
 	$(if $(filter all nats services,$(WHAT)),@command -v go > /dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; })
 	cargo build --release --locked --workspace --bin weir-measure --bin weir-bench-embedded
 	$(TARGET_DIR)/release/weir-measure $(or $(WHAT),--help)

@@ -5,6 +5,7 @@ mod archive;
 mod backup;
 #[cfg(test)]
 mod chart;
+mod cold_reads;
 mod console;
 mod costs;
 mod disk;
@@ -107,6 +108,10 @@ enum Measurement {
     Restart,
     /// Processor time and latency of publishing with an archive, and without
     Archive,
+    /// Reading from SeaweedFS with 50 ms for each request, and without a delay
+    ColdReads,
+    /// The lag of a standby whose source has load
+    Standby,
     /// Backup and restore, beside reading and publishing
     Backup,
     /// Memory, processor time and disk space of compaction
@@ -186,6 +191,8 @@ fn measure(what: Measurement, load: &Load) -> anyhow::Result<()> {
         Measurement::Topics => topics::scrape(load),
         Measurement::Console => console::pages(load),
         Measurement::Archive => archive::compare(load),
+        Measurement::ColdReads => cold_reads::compare(load),
+        Measurement::Standby => archive::standby_lag(load),
         Measurement::Backup => table::in_turns(load.rounds, &["Weir"], |_| backup::figures(load)),
         Measurement::Restart => costs::of_restart(),
         Measurement::Compaction => of_test(

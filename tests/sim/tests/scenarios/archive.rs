@@ -339,6 +339,30 @@ fn an_emptied_bucket_is_filled_again() {
 }
 
 #[test]
+fn another_url_waits_for_the_only_broker_that_knows_of_cold_records() {
+    let mut world = tiered(World::new(1, 3, 1));
+    world.run(6_000, Faults::None);
+    assert!(world.local_starts()[0] > 0);
+    let (first, (_, only)) = (world.bucket(), world.claims()[0]);
+
+    world.stop(only, FOREVER_MS);
+    world.cut_bucket(1_500);
+    world.run(1_000, Faults::None);
+    world.use_bucket(Default::default());
+    world.change_archive(|settings| settings.url = "memory://second".to_owned());
+    world.run(8_000, Faults::None);
+    assert_eq!(world.bucket().list(""), []);
+
+    world.heal();
+    world.run(6_000, Faults::None);
+    assert_eq!(world.archive_state(), Some(State::BucketUnsuitable));
+
+    world.use_bucket(first);
+    world.change_archive(|settings| settings.url = small_settings().url);
+    finish(&mut world);
+}
+
+#[test]
 fn retention_removes_cold_records_below_an_index() {
     let world = World::new(1, 3, 3).with_topics(|spec| spec.retention_ms = 15_000);
     let mut world = tiered(world);

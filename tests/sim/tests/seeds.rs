@@ -461,6 +461,15 @@ fn run_with_archive(seed: u64) -> World {
     world
 }
 
+#[test]
+fn archives_that_found_something_pass() {
+    let found =
+        [(1328, "a journal had a key whose tombstone a leader without the archive had removed")];
+    for (seed, what) in found {
+        assert!(catch_unwind(|| run_with_archive(seed).trace).is_ok(), "seed {seed}: {what}");
+    }
+}
+
 /// Has a seventh as many schedules as the test of records, or `ARCHIVE_RUNS`.
 #[test]
 fn the_archive_has_every_point_and_cold_record_whatever_breaks() {

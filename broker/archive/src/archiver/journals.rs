@@ -115,7 +115,8 @@ fn plan(node: &Node, hold: u64, order: &GroupOrder, point: PointMark) -> Option<
 
     let continued = previous.filter(|_| !plan.has_base());
     let before = continued.unwrap_or(GroupRecord { base: point, ..Default::default() });
-    let chain = Chain { index, term: plan.term, ..before.chain };
+    let chain =
+        Chain { index, term: plan.term, tombstones_end: plan.tombstones_end, ..before.chain };
     Some(Pending { plan, record: GroupRecord { chain, leader_term, covered_offset, ..before } })
 }
 

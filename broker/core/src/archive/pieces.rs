@@ -21,6 +21,10 @@ pub struct Chain {
     /// Size of the base and of all later entries.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
+    /// The announced limit of tombstones when the base was read. No piece has a record that a
+    /// tombstone before this offset deletes.
+    #[prost(uint64, tag = "5")]
+    pub tombstones_end: u64,
 }
 
 /// The controller's request to journal a group.
@@ -54,6 +58,8 @@ pub struct PiecePlan {
     pub term: u64,
     /// Estimated size.
     pub bytes: u64,
+    /// See [`Chain::tombstones_end`].
+    pub tombstones_end: u64,
     pub(crate) base: Option<Base>,
     pub(crate) indexes: std::ops::Range<u64>,
     pub(crate) log: LogSource,

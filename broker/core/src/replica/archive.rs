@@ -164,26 +164,38 @@ impl Replica {
                 && chain.is_none_or(|(chain, age_ms)| self.replaces(base, &chain, age_ms, limits))
         });
 
-        let (after, bytes, base) = match (base, chain) {
-            (Some(base), _) => (base.index, base.bytes, Some(self.to_base(&base)?)),
-            (None, Some((chain, _))) => (chain.index, bytes_after(&chain), None),
+        let (after, bytes, tombstones_end, base) = match (base, chain) {
+            (Some(base), _) => {
+                (base.index, base.bytes, self.tombstones_end(), Some(self.to_base(&base)?))
+            }
+            (None, Some((chain, _))) => {
+                (chain.index, bytes_after(&chain), chain.tombstones_end, None)
+            }
             (None, None) => return None,
         };
         Some(PiecePlan {
             group: self.id,
             term: self.raft.raft.raft_log.term(order.index).ok().filter(|term| *term > 0)?,
             bytes,
+            tombstones_end,
             base,
             indexes: after + 1..order.index + 1,
             log: self.log_source(),
         })
     }
 
-    /// Committed entries are the same under every leader, unless data was lost.
+    /// Committed entries are the same under every leader, unless data was lost. A record in the
+    /// chain would return if its tombstone were neither in the log nor in a segment.
     fn may_continue(&self, chain: &Chain, order: &PieceOrder) -> bool {
         chain.index <= order.index
             && chain.base_offset <= order.covered_offset
+            && self.tombstones_end() <= order.covered_offset.max(chain.tombstones_end)
             && self.log().term(chain.index).is_ok_and(|term| term == chain.term)
+    }
+
+    /// Offset before which the log may lack tombstones.
+    fn tombstones_end(&self) -> u64 {
+        self.compaction_limits().tombstones.next_offset
     }
 
     /// Returns true if a new base is smaller than the entries that it spares, or if the old one is

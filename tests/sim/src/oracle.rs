@@ -17,6 +17,9 @@ use weir_core::storage::{Checkpoint, Store as _, WriteOp};
 
 /// Time after the last fault within which the cluster must be healthy, ms.
 const SETTLES_WITHIN_MS: u64 = 120_000;
+/// Further time for a damaged entry that the other replicas have left to the archive, ms. Its
+/// replica looks for a lender for four minutes before it is rebuilt.
+const REBUILD_WITHIN_MS: u64 = 240_000;
 
 /// A bitmap of acknowledgements has two encodings where a list and runs take the same space.
 fn is_same_partition(state: &Bytes, checkpoint: &Checkpoint) -> bool {
@@ -110,6 +113,9 @@ impl World {
 
     pub(crate) fn become_whole(&mut self) {
         let begun = self.now;
+        let may_rebuild = self.archiving.is_some() && self.injured;
+        let limit_ms = SETTLES_WITHIN_MS + if may_rebuild { REBUILD_WITHIN_MS } else { 0 };
+
         self.heal();
         while !(self.is_whole()
             && self.knows_all_leaders()
@@ -120,7 +126,7 @@ impl World {
             self.heal();
             let waited = self.now - begun;
             assert!(
-                waited < SETTLES_WITHIN_MS,
+                waited < limit_ms,
                 "not recovered {waited} ms after the last fault: {}",
                 self.describe()
             );

@@ -87,8 +87,11 @@ impl Archiver {
         let newest = known.own.point.clone().expect("a point was copied");
         let Some(promotion) = standby.promotion else {
             // The status names an obstacle before the day on which the standby is needed.
-            let recent = self.check_recovery(meta, &newest, &mut known.recent);
-            return recent.await.map(|_| false);
+            let recent = match &known.recent {
+                Some(recent) => recent,
+                None => known.recent.insert(self.read_source(meta, &newest).await?),
+            };
+            return self.check_recovery(meta, recent, &newest).map(|()| false);
         };
         let chosen = choose_in(&self.archive, promotion, &newest).await?;
 
@@ -163,7 +166,8 @@ impl Archiver {
             return Ok(());
         }
         let chosen = choose_in(&self.archive, promotion, &newest).await?;
-        self.check_recovery(meta, &chosen, &mut None).await?;
+        let recovered = self.read_source(meta, &chosen).await?;
+        self.check_recovery(meta, &recovered, &chosen)?;
 
         // A running source has gone on meanwhile.
         if promotion != Promotion::Final {

@@ -31,26 +31,35 @@ async fn metadata_of(archive: &Archive, point: &Point) -> Result<Arc<MetadataSta
     archive.group(METADATA_GROUP, record).await?.machine.metadata().cloned().ok_or_else(lacks)
 }
 
+fn check_level(own: &MetadataState, point: &Point) -> Result<(), ArchiveError> {
+    let level = point.feature_level.max(LEVEL_ARCHIVE.number());
+    if own.feature_level().number() < level {
+        let text = format!("the point needs feature level {level}; upgrade this cluster first");
+        return Err(ArchiveError::Refused(text));
+    }
+    Ok(())
+}
+
 impl Archiver {
-    /// Returns the metadata of a point if this cluster can continue it. What is `read` is reused.
-    pub(super) async fn check_recovery(
+    /// Reads the metadata of a point, unless this cluster is too old to understand it.
+    pub(super) async fn read_source(
         &self,
         own: &MetadataState,
         point: &Point,
-        read: &mut Option<Arc<MetadataState>>,
     ) -> Result<Arc<MetadataState>, ArchiveError> {
-        let level = point.feature_level.max(LEVEL_ARCHIVE.number());
-        if own.feature_level().number() < level {
-            let text = format!("the point needs feature level {level}; upgrade this cluster first");
-            return Err(ArchiveError::Refused(text));
-        }
+        check_level(own, point)?;
+        metadata_of(&self.archive, point).await
+    }
 
-        let source = match read {
-            Some(source) => source.clone(),
-            None => read.insert(metadata_of(&self.archive, point).await?).clone(),
-        };
-        self.plan_import(own, &source, point)?;
-        Ok(source)
+    /// Fails unless this cluster can continue a point with the metadata `source`.
+    pub(super) fn check_recovery(
+        &self,
+        own: &MetadataState,
+        source: &MetadataState,
+        point: &Point,
+    ) -> Result<(), ArchiveError> {
+        check_level(own, point)?;
+        self.plan_import(own, source, point).map(drop)
     }
 
     fn plan_import(
@@ -80,7 +89,9 @@ impl Archiver {
         newest: &Point,
         number: u64,
     ) -> Result<Point, ArchiveError> {
-        let source = self.check_recovery(own, chosen, &mut None).await?;
+        let source = self.read_source(own, chosen).await?;
+        self.check_recovery(own, &source, chosen)?;
+
         let now_ms = self.host.in_shard(FIRST_SHARD, |node| node.confirmed_ms()).await?;
         let unconfirmed = || ArchiveError::Interrupted("no majority confirms the time".to_owned());
         let mark =

@@ -175,7 +175,7 @@ impl OpenLog<'_> {
     pub async fn last_archived_offset(&self) -> Result<Option<u64>, Error> {
         let group = self.partition.group;
         let end = self.engine.driver.inspect_group(group, move |node| {
-            Some(node.group(group)?.machine().partition()?.segments.segments().last()?.extent.end)
+            Some(node.group(group)?.machine().partition()?.segments.end())
         });
         Ok(end.await?.filter(|end| *end > self.start_offset()).map(|end| end - 1))
     }

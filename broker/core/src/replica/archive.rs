@@ -159,8 +159,9 @@ impl Replica {
         let chain = order.previous.filter(|(chain, _)| {
             self.may_continue(chain, order) && is_affordable(bytes_after(chain))
         });
+        // Only the entries count, because no segment would make a state smaller.
         let base = self.newest_base(order).filter(|base| {
-            is_affordable(base.bytes)
+            is_affordable(base.bytes - base.state_bytes)
                 && chain.is_none_or(|(chain, age_ms)| self.replaces(base, &chain, age_ms, limits))
         });
 

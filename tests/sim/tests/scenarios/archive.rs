@@ -363,6 +363,17 @@ fn another_url_waits_for_the_only_broker_that_knows_of_cold_records() {
 }
 
 #[test]
+fn a_state_above_the_limit_of_a_piece_joins_a_point() {
+    let mut world = archived(1, 3);
+    world.cut_bucket(8_000);
+    world.run(7_000, Faults::None);
+    let state_bytes = leader(&world).log().checkpoints().back().unwrap().state_bytes;
+
+    world.change_archive(|settings| settings.limits.piece_bytes_max = state_bytes / 2);
+    finish(&mut world);
+}
+
+#[test]
 fn retention_removes_cold_records_below_an_index() {
     let world = World::new(1, 3, 3).with_topics(|spec| spec.retention_ms = 15_000);
     let mut world = tiered(world);

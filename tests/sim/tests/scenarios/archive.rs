@@ -359,7 +359,8 @@ fn another_url_waits_for_the_only_broker_that_knows_of_cold_records() {
 
     world.use_bucket(first);
     world.change_archive(|settings| settings.url = small_settings().url);
-    finish(&mut world);
+    world.finish();
+    assert_eq!(world.archive_state(), Some(State::Current));
 }
 
 #[test]

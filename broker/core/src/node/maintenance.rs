@@ -271,9 +271,9 @@ impl Node {
             let leaving = assignment.leaving.iter().map(|r| r.id).filter(|_| !self.resigning);
             let full =
                 assignment.replicas.iter().filter(|r| self.disk.is_low_at(BrokerId(r.broker)));
-            // A leader that holds back still accepts publishes, and a full one does not.
+            // A leader that holds back still accepts publishes and rebuilds replicas.
             resign(group, &Vec::from_iter(avoided.iter().copied().chain(leaving.clone())), cause)
-                || lacks_space
+                || (lacks_space || is_replaced)
                     && resign(group, &Vec::from_iter(full.map(|r| r.id).chain(leaving)), cause)
         };
         // An earlier leader may have known members, or a cancellation, that the metadata here lacks.

@@ -20,6 +20,8 @@ const SETTLES_WITHIN_MS: u64 = 120_000;
 /// Further time for a damaged entry that the other replicas have left to the archive, ms. Its
 /// replica looks for a lender for four minutes before it is rebuilt.
 const REBUILD_WITHIN_MS: u64 = 240_000;
+/// Time after which the load ends in such a case, ms. Tiny objects would not catch up with more.
+const REBUILD_LOAD_MS: u64 = 30_000;
 
 /// A bitmap of acknowledgements has two encodings where a list and runs take the same space.
 fn is_same_partition(state: &Bytes, checkpoint: &Checkpoint) -> bool {
@@ -122,6 +124,9 @@ impl World {
             && self.joining.is_empty()
             && self.draining.is_none())
         {
+            if may_rebuild && self.now - begun >= REBUILD_LOAD_MS {
+                self.lull(500);
+            }
             self.run(500, Faults::None);
             self.heal();
             let waited = self.now - begun;

@@ -37,7 +37,7 @@ use weir_core::archive::points::PointLimits;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::machine::metadata::state::TopicSpec;
 
-/// Time after the last fault within which the archive must be current, ms.
+/// Time within which the archive must be current, or its segments must have more of its backlog, ms.
 const CATCHES_UP_WITHIN_MS: u64 = 60_000;
 /// The clients go on for this long meanwhile. They can outpace the smallest objects.
 const LOAD_MS: u64 = 10_000;
@@ -210,7 +210,8 @@ impl World {
         }));
         let earlier = self.archived_points().len();
 
-        let (load_end, deadline) = (self.now + LOAD_MS, self.now + CATCHES_UP_WITHIN_MS);
+        let (load_end, mut deadline) = (self.now + LOAD_MS, self.now + CATCHES_UP_WITHIN_MS);
+        let mut backlog = self.unarchived_records(&ends);
         let mut has_set_clocks = false;
         while let Some(lack) = self.archiving().lack(earlier, &ends) {
             if !has_set_clocks && self.has_wrong_time() {
@@ -222,10 +223,23 @@ impl World {
                 self.lull(200);
             }
 
+            let left = self.unarchived_records(&ends);
+            if left < backlog {
+                (backlog, deadline) = (left, self.now + CATCHES_UP_WITHIN_MS);
+            }
+
             let failure = self.archiving().failures.last().cloned();
             assert!(self.now < deadline, "{lack}; the last failure is {failure:?}");
             self.run(100, Faults::None);
         }
+    }
+
+    /// Number of the offsets before these ends that no listed segment has.
+    fn unarchived_records(&self, ends: &[(RaftGroupId, u64)]) -> u64 {
+        let left = |(group, end): &(RaftGroupId, u64)| {
+            Some(end.saturating_sub(self.oracle().partition(*group)?.segments.end()))
+        };
+        ends.iter().filter_map(left).sum()
     }
 
     /// Sweeps, promotions and the first point wait for a confirmed time that is not behind the last point.

@@ -69,13 +69,13 @@ impl Archiver {
         let missing = || ArchiveError::damaged(&point_key(point.number), "it lacks a partition");
         let record = point.groups.get(&seed.group.0).ok_or_else(missing)?;
         let (mut group, _memory) = self.read_group(seed.group, record).await?;
-        self.restore_tombstones(seed.group, &mut group).await?;
+        self.restore_tombstones(point, seed.group, &mut group).await?;
         let seed = Arc::new(seed);
 
         // Only a first pass finds the number of the batches, and thus their indexes.
         let (mut first, mut count) = (None, 0);
         let mut downloads =
-            Downloads::of(self, seed.group, &group, Seed::downloads(&group)).await?;
+            Downloads::of(self, point, seed.group, &group, Seed::downloads(&group)).await?;
         while let Some(batches) = downloads.next().await? {
             count += batches.len() as u64;
             first = first.or_else(|| batches.into_iter().next().map(|archived| archived.batch));
@@ -89,7 +89,7 @@ impl Archiver {
         }
 
         let mut downloads =
-            Downloads::of(self, seed.group, &group, Seed::downloads(&group)).await?;
+            Downloads::of(self, point, seed.group, &group, Seed::downloads(&group)).await?;
         while let Some(batches) = downloads.next().await? {
             let placed = batches.into_iter().zip(&mut indexes);
             let entries = placed.map(|(batch, index)| Seed::download(index, batch)).collect();
@@ -108,10 +108,12 @@ impl Archiver {
     /// See [`Seed::replacements`].
     async fn restore_tombstones(
         &self,
+        point: &Point,
         id: RaftGroupId,
         group: &mut RecoveredGroup,
     ) -> Result<(), ArchiveError> {
-        let mut downloads = Downloads::of(self, id, group, Seed::replacements(group)).await?;
+        let mut downloads =
+            Downloads::of(self, point, id, group, Seed::replacements(group)).await?;
         let mut entries = group.entries.iter_mut();
         while let Some(batches) = downloads.next().await? {
             for archived in batches {
@@ -169,12 +171,13 @@ struct Downloads<'a> {
 impl<'a> Downloads<'a> {
     async fn of(
         archiver: &'a Archiver,
+        point: &Point,
         group: RaftGroupId,
         recovered: &RecoveredGroup,
         offsets: Range<u64>,
     ) -> Result<Self, ArchiveError> {
         let state = recovered.machine.partition().filter(|_| !offsets.is_empty());
-        let listed = state.map_or(&[][..], |state| state.segments.segments());
+        let listed = state.map_or(&[][..], |state| state.segments.segments_in(point.archive));
 
         let mut segments = archiver.archive.expand(group, listed, offsets.start).await?;
         segments.retain(|segment| segment.level == 0 && segment.extent.start < offsets.end);

@@ -199,6 +199,28 @@ fn no_aborted_batch_returns_from_a_journal_after_its_partition_has_forgotten_it(
     assert!(!recovered.check_transactions().is_empty());
 }
 
+#[test]
+fn a_partition_that_lists_only_segments_of_an_earlier_archive_is_recovered_from_its_journals() {
+    let mut lost = World::compacted(1, 3, false).with_archive(small_settings());
+    lost.run(6_000, Faults::None);
+    lost.lull(FOREVER_MS);
+    lost.cut_bucket(1_500);
+    lost.run(1_000, Faults::None);
+
+    lost.empty_bucket();
+    lost.change_archive(|settings| settings.limits = Default::default());
+    lost.run(4_000, Faults::None);
+    assert_eq!(lost.bucket().list("segments"), []);
+    lost.destroy();
+
+    let mut recovered = lost.standby(100, 3, StandbyBucket::Shared);
+    recovered.promote(Promotion::Exact, &lost);
+    recovered.await_promotion(&mut lost);
+    recovered.run(5_000, Faults::None);
+    assert!(recovered.is_led("default/t"));
+    recovered.check_recovered_replicas();
+}
+
 /// Returns the bytes that a recovery reads after `ms` of history, and 300 batches that no segment
 /// has.
 fn recovery_bytes(ms: u64) -> u64 {

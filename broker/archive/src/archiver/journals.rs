@@ -138,6 +138,12 @@ fn fill(
             continue;
         }
 
+        // A base cannot be split, and a large one may take too long for the groups beside it.
+        if group.plan.has_base() && group.plan.bytes > bytes_max && !part.finished.is_empty() {
+            pending.push_front(group);
+            break;
+        }
+
         match add_piece(name, &mut part.object, &mut group, piece_bytes) {
             Ok(()) if group.plan.is_read() => {
                 _ = part.finished.insert(group.plan.group.0, group.record)

@@ -375,6 +375,22 @@ fn a_state_above_the_limit_of_a_piece_joins_a_point() {
 }
 
 #[test]
+fn a_large_base_does_not_share_its_journal_with_the_metadata() {
+    let mut world = World::new(1, 1, 1).with_archive(small_settings());
+    world.run(7_000, Faults::None);
+    world.lull(FOREVER_MS);
+    world.run(3_000, Faults::None);
+    let state_bytes = leader(&world).log().checkpoints().back().unwrap().state_bytes;
+    world.change_archive(|settings| settings.limits.object_bytes = state_bytes - 1);
+
+    let (group, earlier) = (world.group().0, world.archived_points().len());
+    world.run(6_000, Faults::None);
+    let has_base = |point: &&Point| point.groups[&group].base.number == point.number;
+    let point = world.archived_points()[earlier..].iter().rfind(has_base).unwrap();
+    assert_ne!(point.groups[&group].last.journal, point.groups[&METADATA_GROUP.0].last.journal);
+}
+
+#[test]
 fn retention_removes_cold_records_below_an_index() {
     let world = World::new(1, 3, 3).with_topics(|spec| spec.retention_ms = 15_000);
     let mut world = tiered(world);

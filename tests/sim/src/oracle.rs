@@ -115,7 +115,8 @@ impl World {
 
     pub(crate) fn become_whole(&mut self) {
         let begun = self.now;
-        let may_rebuild = self.archiving.is_some() && self.injured;
+        let has_damage = self.hosts.values().any(|host| !host.store.damaged().is_empty());
+        let may_rebuild = self.archiving.is_some() && has_damage;
         let limit_ms = SETTLES_WITHIN_MS + if may_rebuild { REBUILD_WITHIN_MS } else { 0 };
 
         self.heal();

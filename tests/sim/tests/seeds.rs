@@ -463,8 +463,10 @@ fn run_with_archive(seed: u64) -> World {
 
 #[test]
 fn archives_that_found_something_pass() {
-    let found =
-        [(1328, "a journal had a key whose tombstone a leader without the archive had removed")];
+    let found = [
+        (1328, "a journal had a key whose tombstone a leader without the archive had removed"),
+        (4650, "a damaged leader did not hand over to the only whole replica, which held back"),
+    ];
     for (seed, what) in found {
         assert!(catch_unwind(|| run_with_archive(seed).trace).is_ok(), "seed {seed}: {what}");
     }

@@ -200,16 +200,20 @@ fn a_missing_index_is_uploaded_again() {
 #[test]
 fn a_missing_segment_is_uploaded_again_although_new_ones_are_always_due() {
     let usual = small_settings();
-    let limits = ArchiveLimits { segment_ms: 0, merge_bytes: 0, ..usual.limits };
+    let limits =
+        ArchiveLimits { segment_ms: 0, merge_bytes: 0, index_segments: 1 << 20, ..usual.limits };
     let mut world = World::new(1, 3, 3).with_archive(Settings { limits, ..usual });
     world.run(3_000, Faults::None);
 
     let lost = listed(&world)[0];
     world.bucket().lose(&segment_key(world.group(), lost.name));
-    world.run(12_000, Faults::None);
+    for _ in 0..3_000 {
+        world.publish_to(world.group());
+        world.run(3, Faults::None);
+    }
 
-    assert!(listed(&world)[0].name > lost.name && world.archive_state() == Some(State::Current));
-    finish(&mut world);
+    assert!(listed(&world)[0].name > lost.name);
+    world.check_archive();
 }
 
 #[test]
@@ -339,13 +343,15 @@ fn an_emptied_bucket_is_filled_again() {
 }
 
 #[test]
-fn another_url_waits_for_the_only_broker_that_knows_of_cold_records() {
-    let mut world = tiered(World::new(1, 3, 1));
+fn another_url_waits_for_the_only_brokers_that_know_of_cold_records() {
+    let mut world = tiered(World::new(1, 5, 1));
     world.run(6_000, Faults::None);
     assert!(world.local_starts()[0] > 0);
-    let (first, (_, only)) = (world.bucket(), world.claims()[0]);
+    let (first, meta) = (world.bucket(), world.metadata().unwrap());
 
-    world.stop(only, FOREVER_MS);
+    for partition in meta.groups.values().filter(|group| group.topic != 0) {
+        world.stop(BrokerId(partition.replicas[0].broker), FOREVER_MS);
+    }
     world.cut_bucket(1_500);
     world.run(1_000, Faults::None);
     world.use_bucket(Default::default());

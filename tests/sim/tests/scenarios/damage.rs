@@ -277,23 +277,6 @@ fn every_replica_of_a_group_gets_the_successor_that_it_asks_for() {
     }
 }
 
-#[test]
-fn a_leader_is_rebuilt_although_the_only_whole_replica_has_a_wrong_clock() {
-    for seed in 0..3 {
-        let mut world = healthy(seed, 3_000);
-        let [leader, follower, skewed] = roles(&world);
-        world.set_clock(skewed, 3_600_000);
-        world.crash(skewed);
-        world.run(5_000, Faults::None);
-        let before = world.replica(leader);
-
-        world.break_offset_index(leader);
-        world.break_offset_index(follower);
-        world.finish();
-        assert!(world.replica(leader) > before, "seed {seed}");
-    }
-}
-
 /// The successor of an only replica would start without data.
 #[test]
 fn nothing_replaces_the_only_replica_of_a_partition() {

@@ -20,6 +20,12 @@ fn bucket() -> std::io::Result<TempDir> {
     tempfile::tempdir_in("/dev/shm")
 }
 
+/// Sums the series with a prefix over all brokers.
+fn sum(cluster: &Cluster, prefix: &str) -> anyhow::Result<f64> {
+    let at = |address| Ok(metric(&http_get_blocking(address, "/metrics")?, prefix));
+    cluster.addresses("metrics").into_iter().map(at).sum()
+}
+
 fn publish(weir: &Weir, records: u64) -> anyhow::Result<Value> {
     weir.produce("t", RECORD_BYTES, records, &format!("--rate {RECORDS_PER_SECOND}"))
 }
@@ -47,11 +53,7 @@ fn turn(load: &Load, has_archive: bool) -> anyhow::Result<Figures> {
     figures.put("publish latency p99, µs", number(&done, "/latency_us/p99")?);
 
     if has_archive {
-        let mut uploaded = 0.0;
-        for address in weir.cluster.addresses("metrics") {
-            let page = http_get_blocking(address, "/metrics")?;
-            uploaded += metric(&page, "weir_archive_uploaded_bytes_total");
-        }
+        let uploaded = sum(&weir.cluster, "weir_archive_uploaded_bytes_total")?;
         let published = records as f64 * RECORD_BYTES as f64;
         figures.put("uploaded bytes for each byte of a value", uploaded / published);
     }
@@ -64,14 +66,13 @@ pub(crate) fn standby_lag(load: &Load) -> anyhow::Result<Table> {
     let primary = brokers(3).arg("--archive").arg(source.path());
     let primary = Weir::start(primary, &topic("t", 3, 3, ""))?;
     let standby = start_standby(&source, &copy)?;
-    let address = &standby.addresses("metrics")[0];
 
     let mut lags = Vec::new();
     std::thread::scope(|scope| {
         let publisher =
             scope.spawn(|| publish(&primary, load.scaled(SECONDS * RECORDS_PER_SECOND)));
         while !publisher.is_finished() {
-            lags.push(metric(&http_get_blocking(address, "/metrics")?, LAG));
+            lags.push(sum(&standby, LAG)?);
             std::thread::sleep(Duration::from_millis(250));
         }
         publisher.join().expect("it does not panic")
@@ -89,5 +90,5 @@ fn start_standby(source: &TempDir, copy: &TempDir) -> anyhow::Result<Cluster> {
 
     let file = copy.path().join("settings.yaml");
     std::fs::write(&file, settings.to_string())?;
-    Ok(brokers(1).arg("--settings").arg(file).start())
+    Ok(brokers(3).arg("--settings").arg(file).start())
 }

@@ -1,3 +1,13 @@
+archive:
+  commit: 626d951c
+  machine: 2 cores, 24 GiB, a disk with 199 µs and 349 MB/s
+  command: make bench WHAT=archive ROUNDS=3 SCALE=0.5
+  table:
+  - measurement | with an archive | without | median of ratios
+  - broker CPU time per record, µs | 103 | 102 | 1.02 (1.00 to 1.04)
+  - publish latency p50, µs | 4,053 | 4,027 | 1.02 (1.00 to 1.08)
+  - publish latency p99, µs | 14,279 | 11,439 | 1.24 (0.46 to 1.34)
+  - 'uploaded bytes for each byte of a value | 1.12 |  | '
 backup:
   commit: ec67f1d2
   machine: 2 cores, 24 GiB, a disk with 446 µs and 216 MB/s
@@ -16,6 +26,14 @@ backup:
   - restore of 1 KiB, records/s | 104,473 (103,441 to 108,455)
   - restore of 1 KiB, % of bench produce | 96.7 (94.3 to 100.0)
   - restore of 1 KiB, peak memory, MiB | 56.3 (55.6 to 58.0)
+cold-reads:
+  commit: 626d951c
+  machine: 2 cores, 24 GiB, a disk with 185 µs and 362 MB/s
+  command: make bench WHAT=cold-reads ROUNDS=3 SCALE=0.3
+  table:
+  - measurement | 50 ms for each request | no delay | median of ratios
+  - 'read 1 KiB, partitions: 1, records/s | 77,720 | 105,684 | 0.75 (0.72 to 0.78)'
+  - 'read 1 KiB, partitions: 6, records/s | 140,728 | 157,921 | 0.89 (0.78 to 0.98)'
 compaction:
   commit: ec67f1d2
   machine: 2 cores, 24 GiB, a disk with 321 µs and 327 MB/s
@@ -232,6 +250,14 @@ share-groups:
   - measurement | Weir | Kafka 4.3.1 | median of ratios
   - accept 100 B with poll, records/s | 361,113 | 156,982 | 2.31 (2.30 to 2.67)
   - accept 100 B with commitSync, records/s | 283,765 | 130,071 | 2.32 (1.97 to 2.48)
+standby:
+  commit: 2c31ccf3
+  machine: 2 cores, 24 GiB, a disk with 222 µs and 320 MB/s
+  command: make bench WHAT=standby SCALE=0.5
+  table:
+  - measurement | result
+  - median lag, s | 5.02
+  - largest lag, s | 11.0
 temporary-queues:
   commit: d27d10d1
   machine: 2 cores, 24 GiB, a disk with 171 µs and 241 MB/s

@@ -99,6 +99,26 @@ fn a_switch_waits_for_entries_in_flight() {
 }
 
 #[test]
+fn a_switch_waits_for_the_steps_of_transactions() {
+    let (mut primary, mut standby) = followed(World::with_transactions(1, 3), StandbyBucket::Own);
+    let controller = primary.claims_of(METADATA_GROUP)[0].1;
+    let others = Vec::from_iter(primary.brokers().into_iter().filter(|at| *at != controller));
+
+    // Each group keeps a majority, but a coordinator does not reach all its participants.
+    primary.cut(others[0], others[1]);
+    primary.cut(others[1], others[0]);
+    standby.run_beside(&mut primary, 1_000, Faults::None);
+
+    standby.promote(Promotion::Final, &primary);
+    primary.set_demoted(true);
+    standby.run_beside(&mut primary, 8_000, Faults::None);
+    assert!(!has_final_point(&mut primary));
+
+    primary.heal();
+    finish_switch(primary, standby);
+}
+
+#[test]
 fn a_running_primary_is_fenced_and_refuses_publishes() {
     for bucket in [StandbyBucket::Own, StandbyBucket::Shared] {
         let (mut primary, mut standby) = followed(World::new(1, 3, 3), bucket);

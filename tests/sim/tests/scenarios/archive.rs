@@ -200,6 +200,21 @@ fn a_missing_index_is_uploaded_again() {
 #[test]
 fn a_missing_segment_is_uploaded_again_although_new_ones_are_always_due() {
     let usual = small_settings();
+    let limits = ArchiveLimits { segment_ms: 0, merge_bytes: 0, ..usual.limits };
+    let mut world = World::new(1, 3, 3).with_archive(Settings { limits, ..usual });
+    world.run(3_000, Faults::None);
+
+    let lost = listed(&world)[0];
+    world.bucket().lose(&segment_key(world.group(), lost.name));
+    world.run(12_000, Faults::None);
+
+    assert!(listed(&world)[0].name > lost.name && world.archive_state() == Some(State::Current));
+    finish(&mut world);
+}
+
+#[test]
+fn a_missing_segment_is_uploaded_again_although_publishers_outpace_the_uploads() {
+    let usual = small_settings();
     let limits =
         ArchiveLimits { segment_ms: 0, merge_bytes: 0, index_segments: 1 << 20, ..usual.limits };
     let mut world = World::new(1, 3, 3).with_archive(Settings { limits, ..usual });

@@ -3,12 +3,12 @@
 use crate::costs::SERVERS_US;
 use crate::load::Load;
 use crate::table::{Figures, Table, in_turns, once};
-use crate::weir::{Weir, brokers, cpu_seconds, number, topic};
+use crate::weir::{Weir, brokers, cpu_seconds, number, sum, topic};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tempfile::TempDir;
+use weir_harness::Cluster;
 use weir_harness::stats::median;
-use weir_harness::{Cluster, http_get_blocking, metric};
 
 const RECORD_BYTES: usize = 1_024;
 const RECORDS_PER_SECOND: u64 = 10_000;
@@ -18,12 +18,6 @@ const LAG: &str = r#"weir_archive_point_age_seconds{exact="true"}"#;
 /// Returns a folder in memory, because a real bucket does not share the brokers' disk.
 fn bucket() -> std::io::Result<TempDir> {
     tempfile::tempdir_in("/dev/shm")
-}
-
-/// Sums the series with a prefix over all brokers.
-fn sum(cluster: &Cluster, prefix: &str) -> anyhow::Result<f64> {
-    let at = |address| Ok(metric(&http_get_blocking(address, "/metrics")?, prefix));
-    cluster.addresses("metrics").into_iter().map(at).sum()
 }
 
 fn publish(weir: &Weir, records: u64) -> anyhow::Result<Value> {

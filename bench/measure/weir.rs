@@ -26,6 +26,12 @@ pub(crate) fn brokers(count: u32) -> Builder {
     Cluster::builder().brokers(count)
 }
 
+/// Sums the series with a prefix over all brokers.
+pub(crate) fn sum(cluster: &Cluster, prefix: &str) -> anyhow::Result<f64> {
+    let at = |address| Ok(metric(&http_get_blocking(address, "/metrics")?, prefix));
+    cluster.addresses("metrics").into_iter().map(at).sum()
+}
+
 /// Manifest of a topic. Further fields of its spec begin with a comma.
 pub(crate) fn topic(name: &str, partitions: u32, replicas: u32, more: &str) -> String {
     manifest("Topic", name, &format!("partitions: {partitions}, replicas: {replicas}{more}"))
@@ -132,9 +138,7 @@ impl Weir {
 
     /// Sum of a metric over all brokers.
     pub(crate) fn metric(&self, name: &str) -> anyhow::Result<f64> {
-        let of =
-            |address| Ok(metric(&http_get_blocking(address, "/metrics")?, &format!("{name} ")));
-        self.cluster.addresses("metrics").into_iter().map(of).sum()
+        sum(&self.cluster, &format!("{name} "))
     }
 
     /// Runs `weir bench` with arguments that are separated by spaces, and returns what it prints.

@@ -2,6 +2,7 @@
 
 pub(crate) mod archives;
 pub(crate) mod endpoint;
+pub(crate) mod kafka_calls;
 pub(crate) mod net;
 pub(crate) mod power;
 pub(crate) mod writer;

@@ -1,29 +1,17 @@
 //! Administration during an election of the metadata leader, by a client that never retries.
 
 use crate::cluster;
+use crate::cluster::kafka_calls::call;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
-use weir_harness::{Cluster, PATIENCE, Signal, eventually};
+use tokio::time::sleep;
+use weir_harness::{Cluster, Signal, eventually};
 use weir_kafka::codec::{
     Code, CreatableTopic, CreatePartitionsRequest, CreatePartitionsTopic, CreateTopicsRequest,
-    DeleteTopicsRequest, Header, Request, decode_response, encode_request,
+    DeleteTopicsRequest,
 };
 
 /// Longer than a single attempt waits for a metadata leader.
 const OUTAGE: Duration = Duration::from_secs(6);
-
-async fn call<R: Request>(address: &str, version: i16, request: R) -> R::Response {
-    let header = Header { version, correlation_id: 1, client_id: "test".into() };
-    let mut stream = TcpStream::connect(address).await.unwrap();
-    stream.write_all(&encode_request(&header, &request).to_vec()).await.unwrap();
-
-    let length = timeout(PATIENCE, stream.read_u32()).await.unwrap().unwrap();
-    let mut frame = vec![0; length as usize];
-    stream.read_exact(&mut frame).await.unwrap();
-    decode_response::<R>(version, frame.into()).unwrap().1
-}
 
 async fn create(address: &str, name: &str) -> Code {
     let name = name.into();

@@ -185,6 +185,7 @@ fn flush_all(store: &RocksStore) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weir_core::archive::eviction::Evictor;
 
     #[test]
     fn a_filling_disk_passes_through_all_states_and_recovers_only_with_more_space() {
@@ -220,6 +221,18 @@ mod tests {
             "without a reserve file"
         );
         assert_eq!(next_state(DiskSpace::Available, 10, 64, false), DiskSpace::Full);
+    }
+
+    #[test]
+    fn archived_records_leave_a_full_disk_until_it_accepts_publishes_again() {
+        for size in [DISK_BYTES_MIN, 640 << 20, 1 << 30, 4 << 30, 1 << 40] {
+            let free = Evictor::default().excess(size, size);
+            let reserve = reserve_of(size);
+            let memtables = reserve / 4 * 3;
+
+            let state = next_state(DiskSpace::Low, free - memtables, reserve, false);
+            assert_eq!(state, DiskSpace::Available, "a disk of {size} bytes");
+        }
     }
 
     #[test]

@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 
 /// Share of a disk from which archived records leave it, percent.
 const USED_PERCENT_MAX: u64 = 70;
+/// Space that stays free on a small disk. A broker whose disk was full needs up to 208 MiB before it
+/// accepts publishes again.
+const FREE_BYTES_MIN: u64 = 256 << 20;
 
 /// The archived records of a replica between two checkpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +36,10 @@ impl Evictor {
     pub fn excess(&mut self, capacity_bytes: u64, used_bytes: u64) -> u64 {
         let freed = std::mem::replace(&mut self.used_bytes, used_bytes).saturating_sub(used_bytes);
         self.recent_bytes -= self.recent_bytes.div_ceil(8).max(freed).min(self.recent_bytes);
-        used_bytes.saturating_sub(capacity_bytes / 100 * USED_PERCENT_MAX + self.recent_bytes)
+
+        let share = capacity_bytes / 100 * USED_PERCENT_MAX;
+        let allowed = capacity_bytes.checked_sub(FREE_BYTES_MIN).unwrap_or(share).min(share);
+        used_bytes.saturating_sub(allowed + self.recent_bytes)
     }
 
     /// Returns the offset before which the records of each chosen group should leave.

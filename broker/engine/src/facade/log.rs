@@ -278,9 +278,14 @@ impl OpenLog<'_> {
     }
 
     /// Returns the term of the record at `offset`, or the current term at the end of the log.
-    pub async fn term_at(&self, offset: u64) -> Result<u64, Error> {
+    /// Returns `None` for a cold record, so that the bounds of a log never need the bucket.
+    pub async fn term_at(&self, offset: u64) -> Result<Option<u64>, Error> {
+        if self.partition.is_cold(offset) {
+            return Ok(None);
+        }
+
         let batch = search::batch_at(&self.partition.uncommitted(), offset).await?;
-        Ok(batch.map_or(self.term, |batch| batch.term))
+        Ok(Some(batch.map_or(self.term, |batch| batch.term)))
     }
 
     /// Returns the offset after the records of all terms up to and including `term`.

@@ -86,8 +86,13 @@ impl PartitionReader {
             let end = self.tail.stable_offset();
             let local_start = self.tail.local_start();
 
+            // The bucket is asked only if the record may be cold.
+            let may_have = |at: Extent| at.start < local_start && at.last_time_ms >= time_ms;
             let mut found = None;
-            if let Some(records) = self.cold_records(0) {
+            if let Some(records) = self.cold_records(0)
+                && records.segments.segments().iter().any(|segment| may_have(segment.extent))
+                && Box::pin(self.append_time_ms(local_start)).await.is_none_or(|ms| ms >= time_ms)
+            {
                 found = Box::pin(patiently(self.cold_store()?.offset_at(records, time_ms))).await?;
             }
             if found.is_none() {

@@ -50,9 +50,13 @@ pub(crate) async fn batch_at(
 pub(crate) async fn end_of_term(log: &PartitionReader, term: u64) -> Result<u64, Error> {
     let mut low = log.tail.start_offset();
     let mut high = log.tail.high_watermark();
-    if log.is_cold(low) {
-        let warm_start = log.warm_start();
-        let is_later = |extent: &Extent| extent.last_term > term;
+
+    // Readers of warm records must not need the bucket.
+    let warm_start = log.warm_start();
+    if low < warm_start && batch_at(log, warm_start).await?.is_some_and(|at| at.term <= term) {
+        low = warm_start;
+    } else if log.is_cold(low) {
+        let is_later = |extent: &Extent| extent.last_term > term && extent.start < warm_start;
         match Box::pin(log.find_cold_block(low, &is_later)).await? {
             Some(block) => (low, high) = (low.max(block.start), high.min(block.end)),
             None if log.is_cold(low) => low = warm_start,
@@ -206,7 +210,10 @@ async fn cold_candidates(
     from: &mut u64,
     least: i64,
 ) -> Result<Option<Vec<LogBatch>>, Error> {
-    let may_match = |extent: &Extent| extent.max_timestamp_ms >= least || extent.has_undated;
+    let warm_start = log.warm_start();
+    let may_match = |extent: &Extent| {
+        extent.start < warm_start && (extent.max_timestamp_ms >= least || extent.has_undated)
+    };
     let Some(block) = log.find_cold_block(*from, &may_match).await? else { return Ok(None) };
     let read = log.read_cold(block.start.max(*from), usize::MAX).await?;
     let Some(mut batches) = read else { return Ok(None) };

@@ -73,7 +73,7 @@ async fn list_offset(
     };
 
     let found = match wanted.timestamp {
-        LATEST => Some((log.visible_end(), -1, log.term)),
+        LATEST => Some((log.visible_end(), -1, Some(log.term))),
         EARLIEST => with_term(log.start_offset()).await?,
         EARLIEST_LOCAL => with_term(log.local_start_offset()).await?,
         LATEST_TIERED => match log.last_archived_offset().await.map_err(|error| code(&error))? {
@@ -82,13 +82,13 @@ async fn list_offset(
         },
         MAX_TIMESTAMP | 0.. => {
             let found = log.find_timestamp(Some(wanted.timestamp).filter(|ms| *ms >= 0)).await;
-            found.map_err(|error| code(&error))?.map(|f| (f.offset, f.timestamp_ms, f.term))
+            found.map_err(|error| code(&error))?.map(|f| (f.offset, f.timestamp_ms, Some(f.term)))
         }
         _ => return Err(Code::UNSUPPORTED_VERSION),
     };
     Ok(found.map_or_else(Default::default, |(offset, timestamp, term)| {
         let offset = offset as i64;
-        let leader_epoch = epoch(term);
+        let leader_epoch = term.map_or(-1, epoch);
         ListOffsetsPartitionResponse { offset, timestamp, leader_epoch, ..Default::default() }
     }))
 }

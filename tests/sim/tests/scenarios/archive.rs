@@ -320,6 +320,25 @@ fn a_clone_is_fenced_and_keeps_its_records_on_disk() {
 }
 
 #[test]
+fn a_clone_that_accepts_a_loss_leaves_the_archive_to_its_running_original() {
+    let (mut original, mut clone) = original_and_clone(1);
+    run_until(&mut original, |world| world.archived_points().len() == 7);
+    clone.lose_volume(BrokerId(1));
+    clone.lose_volume(BrokerId(2));
+    assert!(clone.accept_data_loss("rehearsal").is_some());
+
+    for _ in 0..150 {
+        clone.run(100, Faults::None);
+        original.run(100, Faults::None);
+    }
+
+    let failures = Vec::from_iter(clone.archive_failures().iter().map(|(_, why)| why.to_string()));
+    assert!(failures.iter().any(|why| why.contains("after the accepted loss")), "{failures:?}");
+    assert_eq!(clone.archived_points().len(), 5);
+    finish(&mut original);
+}
+
+#[test]
 fn a_running_cluster_loses_the_race_for_a_point_and_is_fenced() {
     let (mut original, clone) = original_and_clone(1);
     run_until(&mut original, |world| claimed_point(world) == 6);

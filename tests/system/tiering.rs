@@ -1,10 +1,12 @@
 //! Readers of cold records, which have left the disks for the archive.
 
+mod outages;
+
 use crate::cluster::archives::*;
 use crate::cluster::*;
 use crate::http::read_events;
 use futures::{FutureExt as _, StreamExt as _};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -50,15 +52,21 @@ async fn connect_amqp(cluster: &Cluster) -> AmqpClient {
     AmqpClient::connect(&cluster.addresses("amqp")[0]).await.unwrap()
 }
 
-/// Fills the queue `jobs` and the topic `t`, whose records it returns. Partition 0 has an aborted
-/// transaction and a warm end, partition 1 is cold, and partition 2 is warm.
-async fn fill(cluster: &Cluster, client: &Client) -> Vec<Numbered> {
+/// Declares the queue `jobs`, and publishes to it. Returns the number of its earlier messages.
+async fn enqueue(cluster: &Cluster, numbers: Range<u64>) -> u32 {
     let mut amqp = connect_amqp(cluster).await;
-    amqp.declare("jobs", &[]).await.unwrap();
-    for number in 0..QUEUED {
+    let earlier = amqp.declare("jobs", &[]).await.unwrap();
+    for number in numbers {
         let body = padded(number);
         assert!(amqp.store(("", "jobs"), Properties::default(), body.as_bytes()).await.unwrap());
     }
+    earlier
+}
+
+/// Fills the queue `jobs` and the topic `t`, whose records it returns. Partition 0 has an aborted
+/// transaction and a warm end, partition 1 is cold, and partition 2 is warm.
+async fn fill(cluster: &Cluster, client: &Client) -> Vec<Numbered> {
+    enqueue(cluster, 0..QUEUED).await;
 
     make_topic(client, "t", 3, 3).await;
     let mut published = publish_numbers(client, "t", 0, 0..10).await;
@@ -219,6 +227,15 @@ async fn read_from(
     Ok(())
 }
 
+/// Waits until the only subscription of `t` reports this stall.
+async fn is_stalled_by(client: &Client, cause: &str) {
+    eventually_is("the stall is reported", cause.to_owned(), async || {
+        let logs = client.describe(&["default/t".to_owned()]).await.unwrap();
+        logs.iter().flat_map(|log| &log.subscriptions).next().unwrap().stalled_by.clone()
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_cold_readers_wait_while_the_bucket_is_away() {
     let bucket = Bucket::create();
@@ -253,11 +270,13 @@ async fn only_cold_readers_wait_while_the_bucket_is_away() {
     let failures = sum(&cluster, failed).await;
     eventually("reads are repeated", async || sum(&cluster, failed).await > failures + 5.0).await;
     assert!(deliveries.as_mut().now_or_never().is_none(), "the subscription did not wait");
+    is_stalled_by(&client, "archive").await;
 
     bucket.connect();
     let deliveries = tokio::time::timeout(PATIENCE, deliveries).await.expect("it continues");
     let attempts = deliveries.iter().map(|message| (message.offset, message.delivery_attempt));
     assert_eq!(Vec::from_iter(attempts), Vec::from_iter((0..45).map(|offset| (offset, 1))));
+    is_stalled_by(&client, "").await;
 
     published.extend(warm);
     assert_eq!(read_numbers(&client, "t", 1).await, published);
@@ -312,10 +331,12 @@ async fn readers_stop_at_a_damaged_segment_until_they_seek_past_it() {
     };
     assert_eq!(named_offsets(&error.to_string()), Some(damaged.clone()), "{error}");
     consumer.close().await;
+    is_stalled_by(&client, "damage").await;
 
     let intact = &published[*damaged.end() as usize + 1..];
     subscriber::seek(&client, "s", From::Offset(intact[0].offset)).await.unwrap();
     assert_eq!(consume_numbers(&client, "s", intact.len(), None).await, intact);
+    is_stalled_by(&client, "").await;
 }
 
 /// The smallest disk and the smallest memory limit that a broker accepts.
@@ -325,9 +346,9 @@ const LARGE_BYTES: usize = 512 << 10;
 const LARGE_RECORDS: u64 = 10 * ((DISK_MIB as u64) << 20) / LARGE_BYTES as u64;
 
 /// Publishes values that begin with their offsets, and continue with `filler`.
-async fn publish_backlog(client: &Client, filler: &[u8]) {
+async fn publish_backlog(client: &Client, filler: &[u8], count: u64) {
     let producer = Producer::open(client, "backlog", Default::default()).await.unwrap();
-    for offset in 0..LARGE_RECORDS {
+    for offset in 0..count {
         let value = [&offset.to_be_bytes()[..], filler].concat();
         let record = Record { value: Some(value.into()), ..Default::default() };
         let outcome = eventually("the disks have space", async || {
@@ -338,6 +359,24 @@ async fn publish_backlog(client: &Client, filler: &[u8]) {
         });
         assert_eq!(outcome.await.unwrap().offset, offset);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root: make archive"]
+async fn records_without_a_local_limit_leave_a_disk_that_fills_up() {
+    let bucket = Bucket::create();
+    let builder = Cluster::builder().brokers(1).arg("--archive").arg(bucket.path());
+    let _disk = SmallDisk::mount(builder.data.path().to_owned(), DISK_MIB);
+    let (_cluster, client) = launch(builder.arg("--archive-interval=1s"));
+    make_topic(&client, "backlog", 1, 1).await;
+
+    let twice_the_disk = LARGE_RECORDS / 5;
+    let filler = Vec::from_iter((8..LARGE_BYTES).map(|_| fastrand::u8(..)));
+    publish_backlog(&client, &filler, twice_the_disk).await;
+
+    let mut offsets = Vec::new();
+    read_from(&client, "backlog", 0, |message| offsets.push(message.offset)).await.unwrap();
+    assert_eq!(offsets, Vec::from_iter(0..twice_the_disk));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -376,7 +415,7 @@ async fn a_backlog_of_ten_times_the_disk_is_consumed_within_the_smallest_memory(
     let filler = Vec::from_iter((8..LARGE_BYTES).map(|_| fastrand::u8(..)));
     let is_value =
         |offset: u64, value: &[u8]| value[..8] == offset.to_be_bytes() && value[8..] == filler[..];
-    publish_backlog(&client, &filler).await;
+    publish_backlog(&client, &filler, LARGE_RECORDS).await;
     logs_show(&client, "backlog", "nine tenths are cold", |log| {
         log.start_offset == 0 && log.local_start_offset >= LARGE_RECORDS / 10 * 9
     })

@@ -26,6 +26,11 @@ pub fn held_back(records: u64) -> Option<String> {
 pub fn stall(bound: &str) -> (&'static str, &'static str) {
     match bound {
         "deadLetters" => ("too many dead letters cannot be moved", "check the dead-letter topic"),
+        "archive" => ("the archive does not return the next messages", "make its bucket reachable"),
+        "damage" => (
+            "the last read has found the next messages damaged or missing",
+            "restore them, or seek past the offsets that the leader's log names",
+        ),
         _ => ("too many messages wait for redelivery or for their keys", "correct the consumers"),
     }
 }

@@ -7425,9 +7425,10 @@ type SubscriptionStatus struct {
 	Expired uint64 `protobuf:"varint,10,opt,name=expired,proto3" json:"expired,omitempty"`
 	// Number of messages that a full backlog has lost since then.
 	Overflowed uint64 `protobuf:"varint,11,opt,name=overflowed,proto3" json:"overflowed,omitempty"`
-	// The bound of memory that keeps later messages from being delivered: "waiting" if too many
-	// messages wait for their backoff or their keys, "deadLetters" if too many wait to be moved to
-	// the dead-letter topic. Empty if no bound is reached.
+	// What keeps later messages from being delivered: "waiting" if too many messages wait for their
+	// backoff or their keys, "deadLetters" if too many wait to be moved to the dead-letter topic,
+	// "archive" if the archive does not return the next ones, "damage" if the last read has found
+	// them damaged or missing. Otherwise it is empty.
 	StalledBy string `protobuf:"bytes,12,opt,name=stalled_by,json=stalledBy,proto3" json:"stalled_by,omitempty"`
 	// Describes a part of the stored filter that fails, or has the same result, for every message;
 	// empty if it has none.

@@ -1510,9 +1510,10 @@ pub struct SubscriptionStatus {
     /// Number of messages that a full backlog has lost since then.
     #[prost(uint64, tag = "11")]
     pub overflowed: u64,
-    /// The bound of memory that keeps later messages from being delivered: "waiting" if too many
-    /// messages wait for their backoff or their keys, "deadLetters" if too many wait to be moved to
-    /// the dead-letter topic. Empty if no bound is reached.
+    /// What keeps later messages from being delivered: "waiting" if too many messages wait for their
+    /// backoff or their keys, "deadLetters" if too many wait to be moved to the dead-letter topic,
+    /// "archive" if the archive does not return the next ones, "damage" if the last read has found
+    /// them damaged or missing. Otherwise it is empty.
     #[prost(string, tag = "12")]
     pub stalled_by: ::prost::alloc::string::String,
     /// Describes a part of the stored filter that fails, or has the same result, for every message;

@@ -2,7 +2,7 @@
 
 use super::{Delivery, EXHAUSTED_MAX, Mode, PRIORITY_AHEAD};
 
-/// A bound of memory that keeps further messages from being read.
+/// What keeps further messages from being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stall {
     /// Too many messages wait for their backoff, for earlier ones of their keys, or for the
@@ -10,6 +10,10 @@ pub enum Stall {
     Waiting,
     /// Too many messages wait to be moved to the dead-letter topic.
     DeadLetters,
+    /// The next messages are cold, and the archive does not return them.
+    Archive,
+    /// The next messages are damaged or missing.
+    Damage,
 }
 
 impl Delivery {

@@ -31,7 +31,7 @@ table! {
         paused: SampledGauge = "weir_subscription_paused" ["subscription"],
         /// 1 while a backlog uses at least 90% of its quota
         full: SampledGauge = "weir_subscription_backlog_full" ["subscription", "topic", "partition"],
-        /// 1 while too many waiting messages or unmoved dead letters stop later messages
+        /// 1 while waiting messages, unmoved dead letters or unreadable records stop later messages
         stalled: SampledGauge = "weir_subscription_stalled" ["subscription", "topic", "partition"],
     }
 }

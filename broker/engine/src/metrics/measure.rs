@@ -4,6 +4,7 @@ use super::status::{Backlog, BrokerStatus, PartitionStatus};
 use crate::engine::Engine;
 use prometheus::IntCounter;
 use std::collections::BTreeSet;
+use weir_core::delivery::Stall;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::coordinator::leader::GroupSummary;
 use weir_core::machine::metadata::state::Assignment;
@@ -39,17 +40,19 @@ impl Engine {
         let bytes =
             u128::from(group.log_bytes + cold_bytes) * u128::from(messages) / u128::from(kept);
         let quota = subscription.spec.backlog_quota;
-        let mut activity = self.activities.get((group.group, SubscriptionId(subscription.id)));
+
+        let key = (group.group, SubscriptionId(subscription.id));
+        let mut activity = self.activities.get(key);
         activity.push_failure.take_if(|_| subscription.spec.push.is_none());
+        let damage = (activity.damaged_offset == Some(cursor.position)).then_some(Stall::Damage);
+
         Some(Backlog {
             is_paused: subscription.spec.paused && !activity.is_delivering,
             activity,
             subscription: subscription.name.clone(),
             messages,
-            consumers: self
-                .consumer_counts
-                .consumers((group.group, SubscriptionId(subscription.id))),
-            stall: self.consumer_counts.stall((group.group, SubscriptionId(subscription.id))),
+            consumers: self.consumer_counts.consumers(key),
+            stall: self.consumer_counts.stall(key).or(damage),
             is_full: quota
                 .is_some_and(|quota| quota.is_nearly_reached(messages, cursor.held_bytes)),
             bytes: u64::try_from(bytes).unwrap_or(u64::MAX),

@@ -33,7 +33,7 @@ pub struct Backlog {
     pub consumers: usize,
     /// True if the backlog has at least nine tenths of its quota.
     pub is_full: bool,
-    /// The bound of memory that keeps later messages from being delivered.
+    /// What keeps later messages from being delivered.
     pub stall: Option<weir_core::delivery::Stall>,
     /// True if the subscription is paused, and its dispatcher has noticed that.
     pub is_paused: bool,

@@ -32,8 +32,8 @@ fn refusal(name: &str, obstacle: Obstacle) -> Error {
         Obstacle::NotEmpty => (ErrorKind::Conflict, "is not empty"),
         Obstacle::DeadLetters => (
             ErrorKind::Invalid,
-            "has dead letters that their target does not take; make room there, or discard them \
-             with `weir topic delete`",
+            "may have dead letters that cannot be read, or that their target does not take; \
+             correct that, or discard them with `weir topic delete`",
         ),
         Obstacle::MovingDeadLetters => (ErrorKind::Invalid, "is still moving dead letters; retry"),
         Obstacle::Undecided => (

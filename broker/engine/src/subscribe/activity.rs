@@ -24,6 +24,8 @@ pub struct Activity {
     pub(crate) delivered_end: u64,
     /// Term of that dispatcher.
     pub(crate) term: u64,
+    /// Offset at which a read has met damage, until a dispatcher has passed it.
+    pub(crate) damaged_offset: Option<u64>,
     /// The last push request that has failed.
     pub push_failure: Option<PushFailure>,
     pub(crate) traffic: Arc<Traffic>,

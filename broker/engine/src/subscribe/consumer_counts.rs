@@ -10,7 +10,7 @@ use weir_core::ids::{RaftGroupId, SubscriptionId};
 
 type Key = (RaftGroupId, SubscriptionId);
 
-/// Numbers of consumers, the bounds that keep messages from them, and recent uses.
+/// Numbers of consumers, what keeps messages from them, and recent uses.
 #[derive(Default)]
 pub(crate) struct ConsumerCounts {
     consumers: Mutex<HashMap<Key, usize>>,

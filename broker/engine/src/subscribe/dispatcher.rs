@@ -13,6 +13,7 @@ mod cold_load;
 mod command;
 mod consumers;
 mod dead_letters;
+mod failed_read;
 mod inspection;
 mod limits;
 mod outgoing;
@@ -66,7 +67,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use unreadable::Unreadable;
 use weir_core::batch::HEADER_BYTES;
 use weir_core::delivery::{
-    Cause, ConsumerId, Delivery, DeliveryStatus, Grant, MessageState, Mode, Policy, Return,
+    Cause, ConsumerId, Delivery, DeliveryStatus, Grant, MessageState, Mode, Policy, Return, Stall,
     disjoint,
 };
 use weir_core::effects::Refusal;
@@ -87,6 +88,11 @@ const RESTING_TICK: Duration = Duration::from_secs(30);
 /// A dispatcher without consumers ends after this time. Batches that are in memory for this time
 /// are dropped while memory is scarce.
 const IDLE: Duration = Duration::from_secs(5);
+/// Time for which the count of a queue waits for the archive. Publishers ask for it when they
+/// declare the queue. Without the head, it may include expired messages.
+const HEAD_WAIT_MAX: Duration = Duration::from_secs(1);
+/// A subscription is reported as stalled once it has waited this long for the archive.
+const ARCHIVE_STALLS_AFTER: Duration = Duration::from_secs(5);
 
 pub(super) struct Dispatcher {
     scope: Scope,
@@ -114,8 +120,10 @@ pub(super) struct Dispatcher {
     turns: [u32; 2],
     /// offset after the last message that was delivered here, also by earlier dispatchers
     delivered_end: u64,
-    /// the last arguments of `report_activity`
-    reported: (bool, u64),
+    /// offset at which the last read of new messages has met damage
+    damaged_offset: Option<u64>,
+    /// what `report_activity` has last reported
+    reported: (bool, u64, Option<u64>),
 }
 
 /// Ticks of a dispatcher; a late tick delays the next ones.
@@ -201,7 +209,8 @@ impl Dispatcher {
             filters: filters.clone(),
             ticked_at: Instant::now(),
             idle_since: Instant::now(),
-            reported: (false, 0),
+            damaged_offset: earlier.damaged_offset,
+            reported: (false, 0, earlier.damaged_offset),
         })
     }
 
@@ -356,6 +365,18 @@ impl Dispatcher {
         is_slowed.then(|| Duration::from_millis(self.throttle.wait_ms()))
     }
 
+    /// Returns the cause if the next message is damaged, or the archive is this late with it.
+    fn read_stall(&self, lateness: Duration) -> Option<Stall> {
+        if self.damaged_offset == Some(self.delivery.next()) {
+            return Some(Stall::Damage);
+        }
+        (self.ahead.archive_wait() >= lateness).then_some(Stall::Archive)
+    }
+
+    fn cannot_read(&self) -> bool {
+        self.read_stall(HEAD_WAIT_MAX).is_some()
+    }
+
     fn not_leader(&self) -> Error {
         self.scope.engine.view.not_leader(self.scope.group)
     }
@@ -395,9 +416,11 @@ impl Dispatcher {
         self.consumers.expire_leases(&self.scope, &mut self.delivery);
         let has_unread = self.delivery.next() < partition.tail.stable_offset();
         let stall = self.delivery.stall().filter(|_| has_unread);
+        let stall = self.read_stall(ARCHIVE_STALLS_AFTER).or(stall);
         self.consumers.report(&self.scope, self.delivery.consumer_count(), stall);
         self.report_activity(!self.scope.policy.paused, self.delivery.leased());
         self.limits.tick();
+        self.ahead.tick();
         // skips messages that retention has removed
         self.acks.skip_removed(&self.scope, &mut self.delivery, partition.tail.start_offset());
         self.write_acks();
@@ -411,12 +434,14 @@ impl Dispatcher {
 
     fn report_activity(&mut self, is_delivering: bool, in_flight: u64) {
         let skipped = self.ahead.take_skipped();
-        let state = (is_delivering, in_flight);
+        self.damaged_offset.take_if(|offset| *offset != self.delivery.next());
+        let state = (is_delivering, in_flight, self.damaged_offset);
         if std::mem::replace(&mut self.reported, state) != state || skipped > 0 {
             self.scope.engine.activities.update(self.scope.key(), |activity| {
                 activity.is_delivering = is_delivering;
                 activity.in_flight = in_flight;
                 activity.skipped += skipped;
+                activity.damaged_offset = self.damaged_offset;
             });
         }
     }
@@ -521,9 +546,14 @@ impl Dispatcher {
                 let is_settled = self.questions.is_idle()
                     && !self.active.is_expected()
                     && self.unreadable.is_empty();
-                let are_stuck = self.dead_letters.are_stuck(scope);
-                let obstacle =
-                    inspection::obstacle(scope, delivery, are_stuck, conditions, is_settled);
+                let are_stuck = self.dead_letters.are_stuck(scope) || self.cannot_read();
+                let obstacle = inspection::obstacle(
+                    &self.scope,
+                    &self.delivery,
+                    are_stuck,
+                    conditions,
+                    is_settled,
+                );
                 let _ = reply.send(obstacle);
             }
             ConsumerCommand::ListConsumers(reply) => drop(reply.send(consumers.holders(delivery))),
@@ -762,14 +792,10 @@ impl Dispatcher {
         }
         let first = delivery.next();
         let filled = ahead.fill(scope, delivery, acks, unreadable, at).await;
-        // A failed read ends all deliveries, so it waits for the intact messages before it.
         let mut more = filled.or_else(|error| {
-            let has_earlier = delivery.cursor().position() < delivery.next() || acks.is_writing();
-            if has_earlier && !self.questions.need_reading(delivery) {
-                Ok(false)
-            } else {
-                Err(error)
-            }
+            self.damaged_offset = (error.kind == ErrorKind::DamagedData).then(|| delivery.next());
+            failed_read::handle(scope, delivery, consumers, &self.questions, acks, error)
+                .map(|()| false)
         })?;
         // A follower's log grows too, by messages that the new leader delivers. The next tick ends
         // this dispatcher.
@@ -811,8 +837,8 @@ impl Dispatcher {
         self.reports.send_changes(delivery, &mut self.consumers);
         if is_asked {
             let awaits_limits = is_held && (scope.spec.has_limits() || delivery.has_expiring());
-            let is_head_known =
-                !scans && !lacks_head && !awaits_limits && !self.active.is_expected();
+            let awaits_head = (lacks_head || awaits_limits) && !self.cannot_read();
+            let is_head_known = !scans && !awaits_head && !self.active.is_expected();
             let outlook = Outlook { end, is_head_known, may_deliver };
             self.questions.answer(&mut self.delivery, &mut self.consumers, outlook);
         }

@@ -269,6 +269,8 @@ async fn describe_page(
                 stalled_by: match backlog.stall {
                     Some(weir_engine::model::Stall::Waiting) => "waiting".to_owned(),
                     Some(weir_engine::model::Stall::DeadLetters) => "deadLetters".to_owned(),
+                    Some(weir_engine::model::Stall::Archive) => "archive".to_owned(),
+                    Some(weir_engine::model::Stall::Damage) => "damage".to_owned(),
                     None => String::new(),
                 },
                 expired: cursor.losses.expired,

@@ -6,6 +6,7 @@ use crate::runtime::view::PartitionReader;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::time::Duration;
+use tokio::time::Instant;
 use weir_core::replica::tail::LogBatch;
 
 /// Pause after a failure that may pass, and the time for which another one is repeated.
@@ -17,12 +18,25 @@ type Read = Result<Option<Vec<LogBatch>>, Error>;
 #[derive(Default)]
 pub(super) struct ColdLoad {
     pending: Option<(u64, BoxFuture<'static, Read>)>,
-    damage: Option<Box<(u64, tokio::time::Instant, Error)>>,
+    /// time of the first of the consecutive reads that the bucket has not answered
+    unanswered: Option<Instant>,
+    damage: Option<Box<(u64, Instant, Error)>>,
 }
 
 impl ColdLoad {
     pub(super) fn is_pending(&self) -> bool {
         self.pending.is_some()
+    }
+
+    /// Time for which the pending read has waited, with the failed ones before it.
+    pub(super) fn wait(&self) -> Duration {
+        let unanswered = self.unanswered.filter(|_| self.is_pending());
+        unanswered.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Forgets failed reads that were not repeated.
+    pub(super) fn tick(&mut self) {
+        self.unanswered.take_if(|_| self.pending.is_none());
     }
 
     /// Returns batches if the cache has them. Otherwise [`Self::next`] returns them, unless another
@@ -49,6 +63,7 @@ impl ColdLoad {
             }
         });
         read.as_mut().now_or_never().unwrap_or_else(|| {
+            self.unanswered.get_or_insert_with(Instant::now);
             self.pending = Some((offset, read));
             Ok(None)
         })
@@ -59,8 +74,9 @@ impl ColdLoad {
         let Some((offset, read)) = &mut self.pending else { return std::future::pending().await };
         let (offset, read) = (*offset, read.await);
         self.pending = None;
+        self.unanswered.take_if(|_| !matches!(read, Ok(None)));
 
-        let remember = |error| Box::new((offset, tokio::time::Instant::now(), error));
+        let remember = |error| Box::new((offset, Instant::now(), error));
         self.damage = read.as_ref().err().cloned().map(remember);
         read.ok().flatten().unwrap_or_default()
     }

@@ -119,6 +119,10 @@ impl Consumers {
         self.attached.is_empty()
     }
 
+    pub(super) fn ids(&self) -> Vec<ConsumerId> {
+        self.attached.keys().copied().collect()
+    }
+
     /// Destination of the messages of a consumer; `None` if it is not attached.
     pub(super) fn out(&self, id: ConsumerId) -> Option<&Out> {
         self.attached.get(&id).map(|consumer| &consumer.out)
@@ -251,6 +255,11 @@ impl Consumers {
 
     /// Removes a consumer with an error; its deliveries do not count as failed.
     pub(super) fn evict(&mut self, delivery: &mut Delivery, id: ConsumerId, failure: Error) {
+        if failure.kind == ErrorKind::DamagedData {
+            self.fail_probes(id, &failure);
+            self.count_probes(delivery);
+        }
+
         if let Some(consumer) = self.attached.get_mut(&id) {
             consumer.fail(failure);
         }
@@ -258,7 +267,7 @@ impl Consumers {
     }
 
     pub(super) fn evict_all(&mut self, delivery: &mut Delivery, failure: &Error) {
-        for id in Vec::from_iter(self.attached.keys().copied()) {
+        for id in self.ids() {
             self.evict(delivery, id, failure.clone());
         }
     }
@@ -467,6 +476,13 @@ impl Consumers {
         Ok(())
     }
 
+    /// A probe that is only dropped is repeated, and would be dropped again at the same damage.
+    fn fail_probes(&mut self, id: ConsumerId, damage: &Error) {
+        for (_, probe) in self.probes.extract_if(.., |(of, _)| *of == id) {
+            let _ = probe.reply.send(Err(damage.clone()));
+        }
+    }
+
     /// Keeps one message ready for each probe.
     pub(super) fn count_probes(&self, delivery: &mut Delivery) {
         delivery.set_probes(self.probes.len() as u64);
@@ -603,7 +619,7 @@ impl Consumers {
         }
     }
 
-    /// Reports the number of consumers, and a bound of memory that keeps messages from being read.
+    /// Reports the number of consumers, and what keeps messages from being read.
     pub(super) fn report(&mut self, scope: &Scope, count: usize, stall: Option<Stall>) {
         // a resting queue has not reported its last consumer for a while
         if count > 0 || self.reported_count > 0 {
@@ -619,7 +635,10 @@ impl Consumers {
 
     /// Ends all streams and calls, because the dispatcher ends.
     pub(super) fn fail(&mut self, failure: &Error) {
-        for mut consumer in std::mem::take(&mut self.attached).into_values() {
+        for (id, mut consumer) in std::mem::take(&mut self.attached) {
+            if failure.kind == ErrorKind::DamagedData {
+                self.fail_probes(id, failure);
+            }
             consumer.fail(failure.clone());
         }
     }

@@ -32,7 +32,7 @@ struct Open {
 pub(super) struct Outlook {
     /// Offset after the last message.
     pub(super) end: u64,
-    /// Whether expired and surplus messages at the head are removed.
+    /// Whether expired and surplus messages at the head are removed, as far as it can be read.
     pub(super) is_head_known: bool,
     /// Whether the rate limit allows a delivery.
     pub(super) may_deliver: bool,
@@ -60,7 +60,15 @@ impl Questions {
 
     /// Returns true if a consumer waits for an answer that needs further messages from the log.
     pub(super) fn need_reading(&self, delivery: &Delivery) -> bool {
-        delivery.next() < self.reclaims_end() || !self.open.is_empty() && !delivery.has_ready()
+        self.has_unread_reclaims(delivery) || !self.open.is_empty() && !delivery.has_ready()
+    }
+
+    pub(super) fn has_unread_reclaims(&self, delivery: &Delivery) -> bool {
+        delivery.next() < self.reclaims_end()
+    }
+
+    pub(super) fn asks_for_messages(&self, id: ConsumerId) -> bool {
+        self.open.get(&id).is_some_and(|open| open.question.get || open.question.drain)
     }
 
     pub(super) fn add_reclaims(

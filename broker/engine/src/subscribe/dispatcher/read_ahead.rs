@@ -174,6 +174,16 @@ impl ReadAhead {
         self.cold.is_pending()
     }
 
+    /// See [`ColdLoad::wait`].
+    pub(super) fn archive_wait(&self) -> Duration {
+        self.cold.wait()
+    }
+
+    /// See [`ColdLoad::tick`].
+    pub(super) fn tick(&mut self) {
+        self.cold.tick();
+    }
+
     /// Waits for the requested permit, or else for the requested batches; pending if there is no
     /// request.
     pub(super) async fn receive(&mut self) -> Vec<LogBatch> {

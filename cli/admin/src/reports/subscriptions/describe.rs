@@ -198,6 +198,8 @@ impl<'a> SubscriptionDescription<'a> {
             ("skipped", (self.skipped + undecodable > 0).then_some(skipped)),
             ("stalled", stalled("waiting")),
             ("stalled", stalled("deadLetters")),
+            ("stalled", stalled("archive")),
+            ("stalled", stalled("damage")),
             ("message ttl", spec.message_ttl_ms.map(duration)),
             ("quota", quota),
             ("expires", expires),

@@ -1,13 +1,13 @@
 archive:
-  commit: 626d951c
-  machine: 2 cores, 24 GiB, a disk with 199 µs and 349 MB/s
-  command: make bench WHAT=archive ROUNDS=3 SCALE=0.5
+  commit: e209e11c
+  machine: 2 cores, 24 GiB, a disk with 195 µs and 299 MB/s
+  command: make bench WHAT=archive ROUNDS=7 SCALE=0.25
   table:
   - measurement | with an archive | without | median of ratios
-  - broker CPU time per record, µs | 103 | 102 | 1.02 (1.00 to 1.04)
-  - publish latency p50, µs | 4,053 | 4,027 | 1.02 (1.00 to 1.08)
-  - publish latency p99, µs | 14,279 | 11,439 | 1.24 (0.46 to 1.34)
-  - 'uploaded bytes for each byte of a value | 1.12 |  | '
+  - broker CPU time per record, µs | 104 | 103 | 1.04 (1.00 to 1.10)
+  - publish latency p50, µs | 3,901 | 4,055 | 1.03 (0.96 to 1.17)
+  - publish latency p99, µs | 15,327 | 14,423 | 1.03 (0.07 to 1.61)
+  - 'uploaded bytes for each byte of a value | 1.10 |  | '
 backup:
   commit: ec67f1d2
   machine: 2 cores, 24 GiB, a disk with 446 µs and 216 MB/s

@@ -31,7 +31,22 @@ impl World {
                 self.start_without_data(broker);
             }
         }
+
+        self.tell_oracle(&plan);
         Some(plan)
+    }
+
+    /// Lets the oracle of points, if there is one, continue from what the survivors have kept.
+    fn tell_oracle(&mut self, plan: &LossPlan) {
+        if self.points.is_none() {
+            return;
+        }
+
+        self.points().oracle.replace_metadata(&plan.metadata);
+        for group in plan.groups.keys().copied().map(RaftGroupId) {
+            let kept = self.newest_log(group);
+            self.points().oracle.keep(group, &kept);
+        }
     }
 
     fn agree(&self, id: &str) -> Option<LossPlan> {

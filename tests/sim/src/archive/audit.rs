@@ -99,7 +99,10 @@ impl World {
             Some((known, keys)) if known == record => keys,
             _ => {
                 let index = known.map_or(0, |(known, _)| known.chain.index);
-                assert!(record.chain.index >= index, "point {} takes {group} back", point.number);
+                let parent = self.archived_points().last();
+                let follows_loss = parent.is_some_and(|parent| parent.losses < point.losses);
+                let is_ahead = record.chain.index >= index;
+                assert!(is_ahead || follows_loss, "point {} takes {group} back", point.number);
                 self.recover(point, group, &record)
             }
         };

@@ -29,8 +29,13 @@ pub(super) struct Recovery {
 }
 
 impl World {
-    /// Checks all points so far. The cluster must have applied their entries since.
+    /// Checks all points after the last accepted loss. The cluster must have applied their entries.
     pub(super) fn check_recoveries(&mut self, points: &[Point], recoveries: &[Recovery]) {
+        let losses = self.oracle().metadata().losses.len() as u64;
+        let (earlier, points) = points.split_at(points.partition_point(|at| at.losses < losses));
+        let last_earlier = earlier.last().map_or(0, |point| point.number);
+        let recoveries = &recoveries[recoveries.partition_point(|at| at.number <= last_earlier)..];
+
         // The first point of a promoted cluster has the metadata of its predecessor.
         for point in points.iter().filter(|point| point.recovery_term == 0) {
             self.oracle().check(&noted(point), 0);

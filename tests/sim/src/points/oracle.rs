@@ -23,8 +23,8 @@ use weir_core::node::Node;
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::{Checkpoint, WriteOp};
 
-/// A log begins after a checkpoint at index 1.
-const FIRST_INDEX: u64 = 2;
+/// A group begins with a checkpoint at this index.
+const ORIGIN_INDEX: u64 = 1;
 
 /// A committed entry, and parts of the state after it.
 #[derive(Default)]
@@ -67,10 +67,15 @@ impl Log {
 
     fn of(machine: Machine) -> Self {
         let origin = Checkpoint {
+            index: ORIGIN_INDEX,
             kind: machine.kind().stored(),
             state: machine.encode(),
             ..Default::default()
         };
+        Self::after(origin, machine)
+    }
+
+    fn after(origin: Checkpoint, machine: Machine) -> Self {
         Self {
             origin,
             machine,
@@ -82,7 +87,7 @@ impl Log {
     }
 
     fn next_index(&self) -> u64 {
-        FIRST_INDEX + self.entries.len() as u64
+        self.origin.index + 1 + self.entries.len() as u64
     }
 
     fn push(&mut self, entry: &Entry, written: u64, visible: u64) {
@@ -158,7 +163,7 @@ impl Oracle {
             }
         }
 
-        for replica in node.groups().filter(|replica| replica.applied() >= FIRST_INDEX) {
+        for replica in node.groups().filter(|replica| replica.applied() > ORIGIN_INDEX) {
             let group = replica.id();
             let log =
                 self.logs.entry(group).or_insert_with(|| Log::empty(group, replica.machine()));
@@ -192,6 +197,31 @@ impl Oracle {
         self.logs.insert(group, log);
     }
 
+    /// Continues the metadata from the checkpoint of an accepted loss.
+    pub(crate) fn replace_metadata(&mut self, checkpoint: &Checkpoint) {
+        let machine = Machine::decode(METADATA_GROUP, Some(checkpoint), LEVEL_MAX);
+        let log = Log::after(checkpoint.clone(), machine.expect("it was encoded"));
+        self.logs.insert(METADATA_GROUP, log);
+    }
+
+    /// Continues a group from the entries that a disk has `kept` after an accepted loss.
+    pub(crate) fn keep(&mut self, group: RaftGroupId, kept: &[Entry]) {
+        let (Some(former), Some(first)) = (self.logs.get(&group), kept.first()) else { return };
+        let is_kept = |entry: &Entry| match entry.index.checked_sub(first.index) {
+            Some(at) => kept.get(at as usize).is_some_and(|stored| stored.term == entry.term),
+            None => true,
+        };
+
+        let mut log = Log::after(former.origin.clone(), self.origin(group).1);
+        for committed in former.entries.iter().take_while(|at| is_kept(&at.entry)) {
+            log.push(&committed.entry, committed.written, committed.visible);
+        }
+        for entry in &kept[(log.next_index() - first.index) as usize..] {
+            log.push(entry, self.turn, self.turn);
+        }
+        self.logs.insert(group, log);
+    }
+
     /// See [`Log::inherited_index`].
     pub(crate) fn inherited_index(&self, group: RaftGroupId) -> Option<u64> {
         self.logs.get(&group)?.inherited_index
@@ -214,14 +244,15 @@ impl Oracle {
 
     /// The index and the state before the first entry of a group.
     pub(crate) fn origin(&self, group: RaftGroupId) -> (u64, Machine) {
-        let machine = Machine::decode(group, Some(&self.logs[&group].origin), LEVEL_MAX);
-        (FIRST_INDEX - 1, machine.expect("it was encoded"))
+        let origin = &self.logs[&group].origin;
+        (origin.index, Machine::decode(group, Some(origin), LEVEL_MAX).expect("it was encoded"))
     }
 
     /// A committed entry, as it was proposed.
     pub(crate) fn entry(&self, group: RaftGroupId, index: u64) -> Option<&Entry> {
-        let at = index.checked_sub(FIRST_INDEX)? as usize;
-        Some(&self.logs.get(&group)?.entries.get(at)?.entry)
+        let log = self.logs.get(&group)?;
+        let at = index.checked_sub(log.origin.index + 1)? as usize;
+        Some(&log.entries.get(at)?.entry)
     }
 
     /// The decided batches of a partition, from the one that contains an offset.
@@ -254,8 +285,8 @@ impl Oracle {
 
     /// The last entry of a group in a point, and the entries after it.
     fn split(&self, point: &Point, group: RaftGroupId) -> (Option<&Committed>, &[Committed]) {
-        let entries = self.logs.get(&group).map_or(&[][..], |log| &log.entries);
-        let count = point.ends.get(&group).map_or(0, |end| (end.index + 1 - FIRST_INDEX) as usize);
+        let Some(Log { origin, entries, .. }) = self.logs.get(&group) else { return (None, &[]) };
+        let count = point.ends.get(&group).map_or(0, |end| (end.index - origin.index) as usize);
         // A group may be deleted before any replica has applied its last committed entries.
         let (inside, outside) = entries.split_at(count.min(entries.len()));
         (inside.last(), outside)

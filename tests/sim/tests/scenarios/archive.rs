@@ -339,6 +339,27 @@ fn a_clone_that_accepts_a_loss_leaves_the_archive_to_its_running_original() {
 }
 
 #[test]
+fn no_segment_is_swept_that_the_survivor_of_a_loss_still_lists() {
+    for seed in 0..8 {
+        let settings = Settings { history_ms: 12_000, ..small_settings() };
+        let mut world = World::new(seed, 3, 3).with_archive(settings);
+        world.run(3_000 + seed * 300, Faults::None);
+        world.stop(BrokerId(3), FOREVER_MS);
+        world.run(9_000, Faults::None);
+
+        world.lose_volume(BrokerId(1));
+        world.lose_volume(BrokerId(2));
+        assert!(world.accept_data_loss("fire").is_some(), "seed {seed}");
+        world.run(30_000, Faults::None);
+
+        let newest = world.archived_points().last().unwrap();
+        assert_eq!(newest.losses, 1, "seed {seed}");
+        assert!(world.faults.contains_key("swept segment"), "seed {seed}");
+        finish(&mut world);
+    }
+}
+
+#[test]
 fn a_running_cluster_loses_the_race_for_a_point_and_is_fenced() {
     let (mut original, clone) = original_and_clone(1);
     run_until(&mut original, |world| claimed_point(world) == 6);

@@ -227,15 +227,6 @@ async fn read_from(
     Ok(())
 }
 
-/// Waits until the only subscription of `t` reports this stall.
-async fn is_stalled_by(client: &Client, cause: &str) {
-    eventually_is("the stall is reported", cause.to_owned(), async || {
-        let logs = client.describe(&["default/t".to_owned()]).await.unwrap();
-        logs.iter().flat_map(|log| &log.subscriptions).next().unwrap().stalled_by.clone()
-    })
-    .await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn only_cold_readers_wait_while_the_bucket_is_away() {
     let bucket = Bucket::create();

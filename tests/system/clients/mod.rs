@@ -2,6 +2,7 @@
 //! The ignored tests of this module need other toolchains; `make clients` runs them.
 
 mod adapter;
+mod cold;
 mod faulty;
 mod http;
 mod pubsub;
@@ -105,14 +106,18 @@ pub(crate) fn start() -> (Cluster, Client) {
     launch(with_all_apis())
 }
 
-/// Describes the brokers for some scenarios. ZMTP needs a listener for each topic, and a block of
-/// ports has room for ten.
-fn brokers_for(hello: &Value, scenarios: &[&Scenario]) -> Builder {
+/// Describes the brokers for some topics. ZMTP needs a listener for each, and a block of ports has
+/// room for ten.
+fn serving(hello: &Value, topics: impl Iterator<Item = String>) -> Builder {
     if hello["listener"] != "zmtp" {
         return with_all_apis();
     }
-    let served = scenarios.iter().filter(|s| s.is_offered(hello)).zip(free_ports()..);
-    with_all_apis().args(served.map(|(s, port)| format!("--zmtp={}={port}", s.topic())))
+    let served = topics.zip(free_ports()..);
+    with_all_apis().args(served.map(|(topic, port)| format!("--zmtp={topic}={port}")))
+}
+
+fn brokers_for(hello: &Value, scenarios: &[&Scenario]) -> Builder {
+    serving(hello, scenarios.iter().filter(|s| s.is_offered(hello)).map(|s| s.topic()))
 }
 
 async fn play(scenario: &Scenario, run: &Run<'_>) -> Outcome {

@@ -71,9 +71,9 @@ pub(super) static SCENARIOS: [Scenario; 20] = [
 /// A lease that does not end during a scenario.
 const LONG: Duration = Duration::from_secs(300);
 /// A lease whose end a scenario may have to wait for, because a consumer or a response was lost.
-const MEDIUM: Duration = Duration::from_secs(10);
+pub(super) const MEDIUM: Duration = Duration::from_secs(10);
 
-fn spec(mode: SubscriptionMode, lease: Duration) -> v1::SubscriptionSpec {
+pub(super) fn spec(mode: SubscriptionMode, lease: Duration) -> v1::SubscriptionSpec {
     let ack_deadline_ms = Some(lease.as_millis() as u64);
     v1::SubscriptionSpec { ack_deadline_ms, ..cluster::spec("", mode) }
 }

@@ -18,6 +18,8 @@ use weir_harness::{Builder, Cluster, Spawned, eventually, eventually_is, metric}
 use weir_proto::v1::transactions_client::TransactionsClient;
 use weir_proto::v1::{self, ArchiveState, ArchiveStatus};
 
+pub(crate) const SMALL_OBJECTS: &str = "WEIR_TEST_SMALL_ARCHIVE";
+
 /// A folder behind a link, so that it can become unreachable.
 pub(crate) struct Bucket(TempDir);
 
@@ -56,7 +58,7 @@ impl Bucket {
 
 /// Describes brokers with small objects. A block of ports would not suffice for five.
 pub(crate) fn small(brokers: u32) -> Builder {
-    let builder = Cluster::builder().brokers(brokers).env("WEIR_TEST_SMALL_ARCHIVE", "1");
+    let builder = Cluster::builder().brokers(brokers).env(SMALL_OBJECTS, "1");
     if brokers > 4 { builder.args(["--listen", "127.0.0.1:0"]) } else { builder }
 }
 
@@ -242,6 +244,15 @@ pub(crate) async fn logs_show(
         if logs.len() == partitions && logs.iter().all(&holds) { Ok(logs) } else { Err(logs) }
     })
     .await
+}
+
+/// Waits until the only subscription of `t` reports this stall.
+pub(crate) async fn is_stalled_by(client: &Client, cause: &str) {
+    eventually_is("the stall is reported", cause.to_owned(), async || {
+        let logs = client.describe(&["default/t".to_owned()]).await.unwrap();
+        logs.iter().flat_map(|log| &log.subscriptions).next().unwrap().stalled_by.clone()
+    })
+    .await;
 }
 
 /// Aborts a transaction of more than 100 records in partition 0 of the topic `t`.

@@ -24,7 +24,7 @@ async fn fill(run: &Run<'_>) {
     make_cold(&run.client, &[TOPIC]).await;
 }
 
-/// Opens a consumer. It must get nothing, while the producer continues.
+/// Opens a consumer. It must get nothing, not even the messages that are published meanwhile.
 async fn is_stalled(run: &Run<'_>, cause: &str) {
     let consumer = run.open(10).await.unwrap();
     is_stalled_by(&run.client, cause).await;
@@ -59,7 +59,8 @@ async fn stops_at_damage(run: &Run<'_>, bucket: &Bucket) {
 
 /// Plays a fault of the bucket with new brokers. Afterwards, each message must arrive once.
 async fn play(adapter: Adapter, fault: impl AsyncFn(&Run<'_>, &Bucket)) {
-    let hello = adapter.call(json!({"do": "hello"})).await.unwrap();
+    let hello = tokio::time::timeout(PATIENCE, adapter.call(json!({"do": "hello"})));
+    let hello = hello.await.unwrap().unwrap();
     let bucket = Bucket::create();
     let cluster = start(&hello, &bucket);
     let run = Run::new(&cluster, &adapter, &hello, TOPIC.to_owned());
@@ -74,7 +75,7 @@ async fn play(adapter: Adapter, fault: impl AsyncFn(&Run<'_>, &Bucket)) {
     }
 }
 
-/// The embedded adapters take a consumer's error for a failure. `tiering.rs` tests their protocols.
+/// The embedded adapters take a consumer's error for a failure, so they do not play.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Python, Go, Node and Java: make clients"]
 async fn no_library_skips_a_cold_record() {

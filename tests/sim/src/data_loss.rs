@@ -22,7 +22,6 @@ impl World {
         self.hosts.values_mut().for_each(|host| host.socket_buffers.clear());
 
         let plan = self.agree(id)?;
-        self.restart_clients();
         for broker in brokers {
             let store: Arc<dyn Store> = self.hosts[&broker].store.clone();
             if plan.survivors.contains_key(&broker.0) {
@@ -33,6 +32,7 @@ impl World {
         }
 
         self.tell_oracle(&plan);
+        self.restart_clients();
         Some(plan)
     }
 
@@ -79,7 +79,7 @@ impl World {
     fn restart_clients(&mut self) {
         self.history = History::default();
         for (partition, group) in (0..).zip(self.groups.clone()) {
-            for batch in self.newest_log(group).iter().filter_map(LogBatch::of) {
+            for batch in self.kept_batches(group) {
                 let Some(value) = self.value_in(&batch.data) else { continue };
                 let at = RecordPosition { partition, offset: batch.base_offset };
                 self.history.push(Event::Offered { producer: u64::MAX - value, value });
@@ -96,6 +96,16 @@ impl World {
         self.consumers = None;
         self.states.clear();
         self.ends.clear();
+    }
+
+    /// The batches on the newest disk, after those that are only in the archive.
+    fn kept_batches(&self, group: RaftGroupId) -> Vec<LogBatch> {
+        let local = Vec::from_iter(self.newest_log(group).iter().filter_map(LogBatch::of));
+        let local_start = local.first().map_or(u64::MAX, |first| first.base_offset);
+
+        let decided = self.points.iter().flat_map(|points| points.oracle.decided(group, 0));
+        let cold = decided.map(|at| at.batch.clone()).take_while(|at| at.base_offset < local_start);
+        cold.chain(local).collect()
     }
 
     fn newest_log(&self, group: RaftGroupId) -> Vec<Entry> {

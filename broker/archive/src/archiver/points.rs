@@ -238,8 +238,10 @@ impl Archiver {
             }
 
             let Some(order) = orders.get_mut(&BrokerId(end.broker)) else { continue };
-            let recorded =
-                previous.map(|record| record.covered_offset).filter(|at| *at > end.start_offset);
+            let recorded = previous
+                .filter(|record| !is_lost_history(RaftGroupId(group), record, meta))
+                .map(|record| record.covered_offset)
+                .filter(|at| *at > end.start_offset);
             order.recorded.offsets.extend(recorded.map(|offset| (group, offset)));
             if self.needs_piece(end, previous, point.time_ms) {
                 let (leader_term, index, covered_offset) =
@@ -304,6 +306,16 @@ fn why_not_final(meta: &MetadataState, noted: &verdict::Point, point: &Point) ->
 /// Orders the states of a group. After a loss of data, a later one may have a lower index.
 fn position(record: &GroupRecord) -> (u64, u64) {
     (record.leader_term, record.chain.index)
+}
+
+/// Returns true if a record is from before an accepted loss, and so says nothing about the segments
+/// that its partition lists now. A later point keeps such a record until the group is journaled.
+pub(super) fn is_lost_history(
+    group: RaftGroupId,
+    record: &GroupRecord,
+    meta: &MetadataState,
+) -> bool {
+    record.leader_term < meta.kept_term(group)
 }
 
 fn assemble(

@@ -2,6 +2,7 @@
 //! horizon before anything is deleted, and nothing is judged by its age or by the present state.
 
 use super::messages::QuestionKind;
+use super::points::is_lost_history;
 use super::{Archiver, Event, Role};
 use crate::ArchiveError;
 use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_key, segment_of};
@@ -113,10 +114,7 @@ impl Archiver {
         let is_old = |key: &String| JournalName::of(key).is_some_and(|name| name.point < oldest);
         deleted += self.delete(journals.filter(is_old).collect()).await?;
 
-        // The survivors of a loss may list segments that lost entries have replaced.
-        if horizon.losses == newest.losses {
-            deleted += self.delete(self.unlisted_segments(&horizon).await?).await?;
-        }
+        deleted += self.delete(self.unlisted_segments(&horizon, newest.losses).await?).await?;
         self.host.report(Event::Swept(deleted));
         Ok(())
     }
@@ -150,10 +148,20 @@ impl Archiver {
     }
 
     /// Also has the segments replaced that the horizon lists and the bucket lacks.
-    async fn unlisted_segments(&self, horizon: &Point) -> Result<Vec<String>, ArchiveError> {
+    ///
+    /// The survivors of a loss may list segments that lost entries have replaced, cut or deleted. So
+    /// only states from after all `losses` count, and an inexact point may still have earlier ones.
+    async fn unlisted_segments(
+        &self,
+        horizon: &Point,
+        losses: u64,
+    ) -> Result<Vec<String>, ArchiveError> {
         let Some(record) = horizon.groups.get(&METADATA_GROUP.0) else { return Ok(Vec::new()) };
         let machine = self.archive.group(METADATA_GROUP, record).await?.machine;
         let Some(meta) = machine.metadata() else { return Ok(Vec::new()) };
+        if horizon.losses != losses || meta.losses.len() as u64 != losses {
+            return Ok(Vec::new());
+        }
 
         let partitions = meta.groups.iter().filter(|(_, assignment)| assignment.topic != 0);
         let mut found =
@@ -163,6 +171,9 @@ impl Archiver {
                 found.entry(group).or_default().insert(name, bytes);
             }
         }
+        found.retain(|group, _| {
+            horizon.groups.get(&group.0).is_none_or(|at| !is_lost_history(*group, at, meta))
+        });
 
         let judge = |(group, found): (RaftGroupId, Sizes)| async move {
             let verdict = match meta.is_deleted(group) {

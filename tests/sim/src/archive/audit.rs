@@ -95,12 +95,12 @@ impl World {
     pub(super) fn check_group(&mut self, point: &Point, group: RaftGroupId) {
         let record = point.groups[&group.0];
         let known = self.archiving().audit.newest.remove(&group);
+        let follows_loss =
+            known.as_ref().is_some_and(|(known, _)| self.precedes_loss(group, known));
         let keys = match known {
             Some((known, keys)) if known == record => keys,
             _ => {
                 let index = known.map_or(0, |(known, _)| known.chain.index);
-                let parent = self.archived_points().last();
-                let follows_loss = parent.is_some_and(|parent| parent.losses < point.losses);
                 let is_ahead = record.chain.index >= index;
                 assert!(is_ahead || follows_loss, "point {} takes {group} back", point.number);
                 self.recover(point, group, &record)

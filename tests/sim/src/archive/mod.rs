@@ -180,7 +180,7 @@ impl World {
         }
     }
 
-    /// Ends all faults, waits until the archive has caught up, and checks all its points.
+    /// Ends all faults, waits until the archive has caught up, and checks its points.
     pub fn check_archive(&mut self) {
         self.heal_bucket();
         self.become_whole();

@@ -29,22 +29,22 @@ pub(super) struct Recovery {
 }
 
 impl World {
-    /// Checks all points after the last accepted loss. The cluster must have applied their entries.
+    /// Checks all points so far, except what they have from before an accepted loss. The cluster must
+    /// have applied their entries since.
     pub(super) fn check_recoveries(&mut self, points: &[Point], recoveries: &[Recovery]) {
-        let losses = self.oracle().metadata().losses.len() as u64;
-        let (earlier, points) = points.split_at(points.partition_point(|at| at.losses < losses));
-        let last_earlier = earlier.last().map_or(0, |point| point.number);
-        let recoveries = &recoveries[recoveries.partition_point(|at| at.number <= last_earlier)..];
-
+        let has_lost_history = |point: &Point| {
+            point.groups.iter().any(|(id, record)| self.precedes_loss(RaftGroupId(*id), record))
+        };
         // The first point of a promoted cluster has the metadata of its predecessor.
-        for point in points.iter().filter(|point| point.recovery_term == 0) {
+        for point in points.iter().filter(|at| at.recovery_term == 0 && !has_lost_history(at)) {
             self.oracle().check(&noted(point), 0);
         }
 
         let mut replayed = BTreeMap::new();
         for recovery @ Recovery { number, id, record, group, .. } in recoveries {
             // A group may be deleted before any replica has applied its last committed entries.
-            if self.oracle().entry(*id, record.chain.index).is_none() {
+            let is_unknown = self.oracle().entry(*id, record.chain.index).is_none();
+            if is_unknown || self.precedes_loss(*id, record) {
                 continue;
             }
 
@@ -58,6 +58,11 @@ impl World {
                 self.check_records(recovery, state);
             }
         }
+    }
+
+    /// Returns true if the record is from before the last accepted loss.
+    pub(super) fn precedes_loss(&self, group: RaftGroupId, record: &GroupRecord) -> bool {
+        record.leader_term < self.oracle().kept_term(group)
     }
 
     pub(super) fn replay(

@@ -213,6 +213,7 @@ impl Oracle {
         };
 
         let mut log = Log::after(former.origin.clone(), self.origin(group).1);
+        log.inherited_index = former.inherited_index;
         for committed in former.entries.iter().take_while(|at| is_kept(&at.entry)) {
             log.push(&committed.entry, committed.written, committed.visible);
         }
@@ -220,6 +221,14 @@ impl Oracle {
             log.push(entry, self.turn, self.turn);
         }
         self.logs.insert(group, log);
+    }
+
+    /// The term with which a group has continued after the last accepted loss; 0 without one.
+    pub(crate) fn kept_term(&self, group: RaftGroupId) -> u64 {
+        match group {
+            METADATA_GROUP => self.logs[&group].origin.term,
+            _ => self.metadata().kept_term(group),
+        }
     }
 
     /// See [`Log::inherited_index`].

@@ -338,23 +338,72 @@ fn a_clone_that_accepts_a_loss_leaves_the_archive_to_its_running_original() {
     finish(&mut original);
 }
 
+/// A cluster that has lost two replicas of a partition, whose retention has gone on without the third.
+struct LostCut {
+    world: World,
+    /// Offset before which the survivor's records are cold, and the others had removed theirs.
+    at_stake_end: u64,
+}
+
+/// The survivor stops at `stop_ms`. Once the loss is accepted, it is away for `away_ms`.
+fn lose_a_cut(seed: u64, stop_ms: u64, away_ms: u64) -> LostCut {
+    let settings = Settings { history_ms: 16_000, ..small_settings() };
+    let mut world = World::new(seed, 5, 3)
+        .with_topics(|spec| (spec.retention_bytes, spec.local_retention_bytes) = (24_000, 1))
+        .with_archive(settings);
+    world.run(stop_ms, Faults::None);
+
+    let replicas = world.metadata().unwrap().groups[&world.group().0].replicas.clone();
+    let survivor = BrokerId(replicas[0].broker);
+    let kept = world.core(survivor, world.group()).unwrap().group(world.group()).unwrap();
+    let cold_end = kept.log().tail().local_start();
+    world.stop(survivor, FOREVER_MS);
+    world.run(24_000 - stop_ms, Faults::None);
+    let at_stake_end = cold_end.min(leader(&world).log().tail().start_offset());
+
+    replicas[1..].iter().for_each(|lost| world.lose_volume(BrokerId(lost.broker)));
+    assert!(world.accept_data_loss("fire").is_some());
+    world.stop(survivor, away_ms);
+    world.lull(36_000);
+    world.run(35_000, Faults::None);
+    LostCut { world, at_stake_end }
+}
+
+/// Returns the points that become the horizon after the loss.
+fn horizons_after_a_lost_cut(seed: u64, away_ms: u64) -> Vec<Point> {
+    let LostCut { mut world, at_stake_end } = lose_a_cut(seed, 11_000, away_ms);
+    assert!(leader(&world).log().tail().start_offset() < at_stake_end, "seed {seed}");
+
+    let points = world.archived_points().to_vec();
+    finish(&mut world);
+
+    let is_horizon =
+        |point: &&Point| points.iter().any(|at| at.losses == 1 && at.horizon == point.number);
+    points.iter().filter(is_horizon).cloned().collect()
+}
+
 #[test]
-fn no_segment_is_swept_that_the_survivor_of_a_loss_still_lists() {
-    for seed in 0..8 {
-        let settings = Settings { history_ms: 12_000, ..small_settings() };
-        let mut world = World::new(seed, 3, 3).with_archive(settings);
-        world.run(3_000 + seed * 300, Faults::None);
-        world.stop(BrokerId(3), FOREVER_MS);
-        world.run(9_000, Faults::None);
+fn a_horizon_from_before_a_loss_condemns_no_segment() {
+    for seed in 0..3 {
+        let horizons = horizons_after_a_lost_cut(seed, 0);
+        assert!(horizons.iter().any(|point| point.number > 20 && point.losses == 0));
+    }
+}
 
-        world.lose_volume(BrokerId(1));
-        world.lose_volume(BrokerId(2));
-        assert!(world.accept_data_loss("fire").is_some(), "seed {seed}");
-        world.run(30_000, Faults::None);
+#[test]
+fn a_horizon_after_a_loss_condemns_no_segment_of_a_partition_that_was_away() {
+    for seed in 0..3 {
+        let horizons = horizons_after_a_lost_cut(seed, 18_000);
+        assert!(horizons.iter().any(|point| point.losses == 1 && !point.is_exact()));
+    }
+}
 
-        let newest = world.archived_points().last().unwrap();
-        assert_eq!(newest.losses, 1, "seed {seed}");
-        assert!(world.faults.contains_key("swept segment"), "seed {seed}");
+#[test]
+fn a_point_from_before_a_loss_lets_no_record_leave_the_disks() {
+    for seed in 0..3 {
+        // So early, the survivor has no cold records, and uploads its log again.
+        let mut world = lose_a_cut(seed, 8_000, 0).world;
+        assert!(world.local_starts().iter().all(|start| *start > 0), "seed {seed}");
         finish(&mut world);
     }
 }

@@ -16,6 +16,7 @@ use crate::machine::partition::producer::SequenceError;
 use crate::repair::message::RepairMessage;
 use crate::repair::reads::RepairRead;
 use crate::storage::{StoreError, WriteOp};
+use bytes::Bytes;
 use raft::eraftpb::Message;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -279,6 +280,8 @@ pub enum Refusal {
 pub enum Reply {
     /// A batch is committed.
     Published { base_offset: u64, append_time_ms: u64 },
+    /// A transactional batch has the sequence numbers of a committed one, and other bytes.
+    Mismatch(Box<Mismatch>),
     /// A control record is committed.
     Done,
     /// A metadata command was applied.
@@ -289,6 +292,21 @@ pub enum Reply {
     Transaction(Box<TransactionOutcome>),
     /// Not carried out.
     Refused(Refusal),
+}
+
+/// A batch with the sequence numbers of a committed one. Some clients date their records again for
+/// each attempt, so it may still be a repetition. The caller decides that, because the core decodes
+/// no records.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Mismatch {
+    /// The batch of the request.
+    pub sent: Bytes,
+    /// Offset of the first stored record.
+    pub base_offset: u64,
+    /// Append time of the last applied entry, in ms since the epoch.
+    pub append_time_ms: u64,
+    /// The answer unless only their timestamps differ.
+    pub refusal: Refusal,
 }
 
 /// Work for the disk: one atomic write, and a sync after it if `sync` is set.

@@ -6,6 +6,7 @@
 #![warn(missing_docs)]
 
 mod check;
+mod compare;
 mod compression;
 mod decompressed_size;
 mod encoder;
@@ -23,6 +24,7 @@ use format::APPEND_TIME;
 use walk::Walker;
 
 pub use check::{Checked, check_records};
+pub use compare::is_same_but_for_timestamps;
 pub use decompressed_size::DecompressedSize;
 pub use encoder::{
     Builder, batch_bytes_max, encode, encoded_bytes_max, of_encoded, seal, with_max_timestamp,

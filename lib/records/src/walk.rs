@@ -83,6 +83,16 @@ impl<'a, const EXACT: bool> Walker<'a, EXACT> {
         Some(Fields { encoded: start..self.at, timestamp_delta, offset_delta, key, value })
     }
 
+    /// Passes over the next record, and returns all its bytes after its timestamp.
+    pub(crate) fn after_timestamp(&mut self) -> Option<&'a [u8]> {
+        let length = self.length()??;
+        let end = self.at + length;
+        self.at += 1; // attributes
+        self.varint(LONG_BYTES_MAX)?;
+
+        self.bytes.get(std::mem::replace(&mut self.at, end)..end)
+    }
+
     /// Reads a length-prefixed field. The inner `None` represents a length of -1.
     #[inline(always)]
     fn part(&mut self) -> Option<Option<Range<usize>>> {

@@ -2,7 +2,7 @@
 //! producers, and proposes changes of cursors and of the start of the log.
 
 use crate::batch::{BatchHeader, OWN_PRODUCERS, ProducerStamp, has_same_records, with_append_time};
-use crate::effects::{Refusal, Reply};
+use crate::effects::{Mismatch, Refusal, Reply};
 use crate::entry::{Control, CursorUpdate, Cut, EntryContext, EntryKind};
 use crate::features::Unsupported;
 use crate::ids::Ticket;
@@ -47,7 +47,7 @@ impl Replica {
                     return Err(refusal);
                 }
                 let reply =
-                    self.reply_to_transactional_duplicate(stamp, &data, base_offset, end_offset);
+                    self.reply_to_transactional_duplicate(stamp, data, base_offset, end_offset);
                 return self.answer_as_proven_leader(ticket, reply, now_ms);
             }
             self.answer_duplicate(ticket, base_offset, end_offset);
@@ -94,7 +94,7 @@ impl Replica {
     fn reply_to_transactional_duplicate(
         &self,
         stamp: &ProducerStamp,
-        data: &[u8],
+        sent: Bytes,
         base_offset: u64,
         end_offset: u64,
     ) -> Reply {
@@ -109,17 +109,19 @@ impl Replica {
             base_offset < first_open || proposed.aborted().hides(base_offset, end_offset);
         let append_time_ms = self.applied.log_totals.append_time_ms;
         let published = Reply::Published { base_offset, append_time_ms };
-        let reused = Reply::Refused(Refusal::Sequence(SequenceError::Reused { id, sequence }));
+        let refusal = Refusal::Sequence(SequenceError::Reused { id, sequence });
         if !proposed.is_enlisted(id, epoch) {
             return published;
         }
         if has_ended {
-            return reused;
+            return Reply::Refused(refusal);
         }
 
         match self.batch_at(base_offset) {
-            Some(first) if has_same_records(&first.data, data) => published,
-            Some(_) => reused,
+            Some(first) if has_same_records(&first.data, &sent) => published,
+            Some(_) => {
+                Reply::Mismatch(Box::new(Mismatch { sent, base_offset, append_time_ms, refusal }))
+            }
             None => Reply::Refused(Refusal::Overloaded),
         }
     }

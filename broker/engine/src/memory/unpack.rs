@@ -263,6 +263,17 @@ impl Unpacker {
         self.at_length(repack).await
     }
 
+    /// Compares the records of two batches, on a separate thread and in the memory of checks.
+    pub(crate) async fn is_same_but_for_timestamps(&self, batches: [Bytes; 2]) -> bool {
+        let bytes = batches.iter().map(records::decompression_bytes_max).sum();
+        let memory = self.checked.take(bytes).await;
+        let compare = move || {
+            let _memory = memory;
+            records::is_same_but_for_timestamps(&batches[0], &batches[1])
+        };
+        self.at_length(compare).await
+    }
+
     /// Runs work that encodes or decompresses `bytes`; on a separate thread if that can take long.
     pub async fn run_encoding<T: Send + 'static>(
         &self,

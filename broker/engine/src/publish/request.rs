@@ -15,7 +15,7 @@ use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
 use crate::metrics::Metrics;
 use crate::quota::{Charge, Usage};
-use crate::runtime::driver::{AckTo, Committed, Promise};
+use crate::runtime::driver::{AckTo, Committed, Comparer, Promise};
 use crate::runtime::view::BrokerView;
 use parking_lot::Mutex;
 use std::borrow::Cow;
@@ -65,6 +65,7 @@ impl Refused {
 /// Appends the batches of one connection, in the order of its requests.
 pub struct RequestAppender {
     appender: Appender<'static>,
+    comparer: Arc<Comparer>,
     refused: Arc<Mutex<Refused>>,
     gaps: Arc<Mutex<Gaps>>,
 }
@@ -97,8 +98,9 @@ pub struct Submitted {
 impl RequestAppender {
     pub(crate) fn new(engine: Engine) -> Self {
         let rules = Rules { encoding: Encoding::Supported, is_call: false };
+        let comparer = Arc::new(Comparer::new(engine.unpacker.clone()));
         let appender = Appender::new(Cow::Owned(engine), rules);
-        Self { appender, refused: Arc::default(), gaps: Arc::default() }
+        Self { appender, comparer, refused: Arc::default(), gaps: Arc::default() }
     }
 
     /// Submits the batches of a request. Waits for quotas, memory and the windows of its
@@ -130,7 +132,10 @@ impl RequestAppender {
             let is_repeated = |stamp| self.refused.lock().is_repeated(batch.partition.group, stamp);
             batch.header.resumes = batch.header.producer.is_some_and(is_repeated);
             let (payload, in_flight) = commit::begin(batch);
-            let (to, outcome) = AckTo::promise();
+            let (to, outcome) = match in_flight.header.is_transactional {
+                true => AckTo::transactional(self.comparer.clone()),
+                false => AckTo::promise(),
+            };
             appends.push((payload, to));
             Ok((in_flight, outcome))
         });

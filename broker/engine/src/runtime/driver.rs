@@ -9,6 +9,7 @@
 //!
 //! Each shard of the core has its own lock, inbox and threads. All of them share one store.
 
+mod comparer;
 mod core_loop;
 mod disk;
 mod event_log;
@@ -23,6 +24,7 @@ mod threads;
 #[cfg(test)]
 mod unthreaded;
 
+pub(crate) use comparer::Comparer;
 pub use core_loop::PeerSender;
 pub use mailbox::Driver;
 pub use requests::{AckTo, Append, Applied, Committed, Leadership, Permit, Promise};

@@ -211,8 +211,10 @@ fn a_late_batch_of_an_aborted_transaction_takes_the_place_of_no_other() {
         }
 
         till.sequence = 1;
-        let reused = SequenceError::Reused { id: 7, sequence: 1 };
-        assert_eq!(till.write("next"), Reply::Refused(Refusal::Sequence(reused)));
+        let reused = Refusal::Sequence(SequenceError::Reused { id: 7, sequence: 1 });
+        let Reply::Mismatch(mismatch) = till.write("next") else { panic!("the batches differ") };
+        assert_eq!(weir_records::decode(&mismatch.sent).unwrap()[0].value, Some("next".into()));
+        assert_eq!((mismatch.base_offset, mismatch.refusal), (1, reused));
 
         till.sequence = 1;
         assert!(matches!(till.write("late"), Reply::Published { base_offset: 1, .. }));

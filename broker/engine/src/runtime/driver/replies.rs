@@ -1,9 +1,9 @@
 //! Turns the core's replies into the outcomes that callers wait for.
 
 use super::core_loop::CoreLoop;
-use super::requests::{Applied, Committed, PendingRequest};
+use super::requests::{AckTo, Applied, Committed, PendingRequest, Permit, TransactionalAck};
 use crate::error::{Error, ErrorKind};
-use weir_core::effects::{Refusal, Reply};
+use weir_core::effects::{Mismatch, Refusal, Reply};
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::metadata::command::Answer;
 
@@ -12,13 +12,21 @@ impl CoreLoop {
     pub(super) fn respond(&self, waiting: PendingRequest, reply: Reply) {
         match waiting {
             PendingRequest::Append(group, to, permit) => {
-                drop(permit); // before the answer, after which the publisher sends more
-                to.send(match reply {
+                let outcome = match reply {
                     Reply::Published { base_offset, append_time_ms } => {
                         Ok(Committed { base_offset, append_time_ms })
                     }
+                    Reply::Mismatch(mismatch) => match to {
+                        AckTo::Transactional(ack) => {
+                            return self.compare(group, *mismatch, *ack, permit);
+                        }
+                        _ => Err(mismatch.refusal.into()),
+                    },
                     other => Err(self.refusal(Some(group), other)),
-                });
+                };
+
+                drop(permit); // before the answer, after which the publisher sends more
+                to.send(outcome);
             }
             PendingRequest::Control(group, to) => drop(to.send(match reply {
                 Reply::Done => Ok(()),
@@ -47,6 +55,32 @@ impl CoreLoop {
                 other => Err(self.refusal(None, other)),
             })),
         }
+    }
+
+    /// Answers after a comparison outside the turn of the core, which ends if the publisher leaves.
+    #[cold]
+    fn compare(
+        &self,
+        group: RaftGroupId,
+        mismatch: Mismatch,
+        ack: TransactionalAck,
+        permit: Permit,
+    ) {
+        let TransactionalAck { mut to, comparer, runtime } = ack;
+        let Some(log) = self.view.partition(group) else {
+            return drop(to.send(Err(self.view.not_leader(group))));
+        };
+        let Mismatch { base_offset, append_time_ms, .. } = mismatch;
+
+        runtime.spawn(async move {
+            let checked = tokio::select! {
+                checked = comparer.check(log, mismatch) => checked,
+                () = to.closed() => return,
+            };
+
+            drop(permit);
+            drop(to.send(checked.map(|()| Committed { base_offset, append_time_ms })));
+        });
     }
 
     /// Error for a reply other than the expected one. It names the leader of `group`.

@@ -1,11 +1,13 @@
 //! The requests that the core takes, and the types of their outcomes.
 
+use super::comparer::Comparer;
 use crate::error::Error;
 use crate::memory::Reservation;
 use crate::quota::core_time::Turn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use weir_core::batch::BatchHeader;
 use weir_core::effects::{DiskSpace, Fetch, PeerMessage};
@@ -62,6 +64,8 @@ pub struct Committed {
 pub enum AckTo {
     /// A publisher that waits for this batch.
     Promise(oneshot::Sender<Result<Committed, Error>>),
+    /// The same for a transactional batch, which may have to be compared with a stored one.
+    Transactional(Box<TransactionalAck>),
     /// A function that runs in the turn of the core, and so must not block.
     Callback(Box<dyn FnOnce(Result<Committed, Error>) + Send>),
 }
@@ -73,12 +77,28 @@ impl AckTo {
         (Self::Promise(to), Promise(outcome))
     }
 
+    /// Like [`Self::promise`], for a transactional batch.
+    pub(crate) fn transactional(comparer: Arc<Comparer>) -> (Self, Promise<Committed>) {
+        let (to, outcome) = oneshot::channel();
+        let ack = TransactionalAck { to, comparer, runtime: Handle::current() };
+        (Self::Transactional(Box::new(ack)), Promise(outcome))
+    }
+
     pub(super) fn send(self, outcome: Result<Committed, Error>) {
         match self {
             Self::Promise(to) => drop(to.send(outcome)), // the caller may have stopped waiting
+            Self::Transactional(ack) => drop(ack.to.send(outcome)),
             Self::Callback(call) => call(outcome),
         }
     }
+}
+
+/// A publisher that waits for a transactional batch.
+pub struct TransactionalAck {
+    pub(super) to: oneshot::Sender<Result<Committed, Error>>,
+    pub(super) comparer: Arc<Comparer>,
+    /// for the comparison, because the core may answer on its own thread
+    pub(super) runtime: Handle,
 }
 
 /// A term in which this broker leads a Raft group. A request for another term is refused (fencing).

@@ -304,6 +304,41 @@ async fn no_batch_is_acknowledged_behind_those_that_reuse_an_aborted_sequence() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_batch_may_have_other_timestamps_but_no_other_values() {
+    let broker = single().await;
+    let mut reader = with_topic(&broker, 1).await;
+    let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
+    assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
+
+    for (sequence, codec) in [(0, Compression::None), (2, Compression::Gzip)] {
+        let mut produce = async |records: [(&'static str, i64); 2]| {
+            let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence };
+            let records = records.map(|(value, timestamp_ms)| weir_records::Record {
+                value: Some(value.into()),
+                timestamp_ms,
+                ..Default::default()
+            });
+            let batch = weir_records::encode(&records, codec, Some(stamp)).unwrap();
+            let batch = weir_core::batch::in_transaction(&batch);
+            let request =
+                ProduceRequest { transactional_id: Some(ID.into()), ..producing([(0, batch)]) };
+            let response = producer.client.call(11, &request).await;
+            let answer = &response.responses[0].partition_responses[0];
+            (answer.error_code, answer.base_offset)
+        };
+
+        let stored = (Code::NONE, i64::from(sequence));
+        assert_eq!(produce([("1", 10), ("2", 500)]).await, stored);
+        assert_eq!(produce([("1", 10), ("3", 500)]).await.0, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
+        assert_eq!(produce([("1", 900), ("2", 900)]).await, stored);
+    }
+
+    assert_eq!(producer.end(true).await, Code::NONE);
+    assert_eq!(reader.committed(0).await, [10, 500, 10, 500], "the first timestamps");
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_share_group_acquires_only_committed_records() {
     let broker = single().await;
     with_topic(&broker, 1).await;

@@ -1,0 +1,39 @@
+//! Decides whether a transactional batch repeats a stored one whose bytes differ.
+
+use crate::error::Error;
+use crate::memory::unpack::Unpacker;
+use crate::runtime::view::PartitionReader;
+use tokio::sync::Mutex;
+use weir_core::effects::{Mismatch, Refusal};
+
+/// Compares the batches of one connection. It reads and decompresses one at a time, so that the
+/// checks of other publishers wait for no more than that.
+pub(crate) struct Comparer {
+    unpacker: Unpacker,
+    turn: Mutex<()>,
+}
+
+impl Comparer {
+    pub(crate) fn new(unpacker: Unpacker) -> Self {
+        Self { unpacker, turn: Mutex::default() }
+    }
+
+    /// Refuses a batch unless only its timestamps differ from the stored one.
+    pub(super) async fn check(
+        &self,
+        log: PartitionReader,
+        mismatch: Mismatch,
+    ) -> Result<(), Error> {
+        let Mismatch { sent, base_offset, refusal, .. } = mismatch;
+        let _turn = self.turn.lock().await;
+
+        let mut read = log.uncommitted().read(base_offset, 0).await?.into_iter();
+        let stored =
+            read.find(|batch| batch.base_offset == base_offset).ok_or(Refusal::Overloaded)?;
+
+        match self.unpacker.is_same_but_for_timestamps([sent, stored.data]).await {
+            true => Ok(()),
+            false => Err(refusal.into()),
+        }
+    }
+}

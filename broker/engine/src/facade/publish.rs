@@ -20,8 +20,8 @@ impl Broker {
     }
 
     /// Creates the appender of a connection. All its requests must have the same principal.
-    pub fn appender(&self) -> RequestAppender {
-        RequestAppender::new(self.engine.clone())
+    pub fn appender(&self, session: &Session) -> RequestAppender {
+        RequestAppender::new(self.engine.clone(), session)
     }
 
     /// Allocates `count` consecutive ids for idempotent producers. Returns the first one.

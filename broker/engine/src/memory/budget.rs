@@ -128,7 +128,8 @@ pools! {
     checked: 12, 48, InOrder;
     /// Decoded records for subscriptions and readers.
     decoded: 48, 144, InOrder;
-    /// Batches for HTTP and RocketMQ readers that are fetched and not yet decoded.
+    /// Batches that await decoding: those of HTTP and RocketMQ readers, and repetitions in Kafka's
+    /// transactions.
     undecoded: 8, 48, Shared("too many batches are queued for decoding; retry");
     /// Messages in responses, until they are written, and batches that subscriptions read ahead.
     responses: 68, 128, Responses(RESPONSE_BYTES_MAX);

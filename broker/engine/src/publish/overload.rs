@@ -70,7 +70,8 @@ async fn sorted(
 async fn requests_wait_for_a_partition_that_cannot_keep_up() {
     let (engine, broker) = start().await;
     let publisher = async {
-        let submitted = broker.appender().submit(&Session::default(), flood()).await;
+        let session = Session::default();
+        let submitted = broker.appender(&session).submit(&session, flood()).await;
         let outcomes = submitted.outcomes().await.into_iter();
         outcomes.map(|outcome| outcome.map(|stored| stored.base_offset)).collect()
     };

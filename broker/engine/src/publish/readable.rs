@@ -41,7 +41,8 @@ impl Topic {
 
     /// Publishes as Kafka's producers do.
     async fn produce(&self, data: Bytes) -> Result<u64, Error> {
-        let submitted = self.broker.appender().submit(&self.session, vec![batch(data)]).await;
+        let submitted =
+            self.broker.appender(&self.session).submit(&self.session, vec![batch(data)]).await;
         Ok(submitted.outcomes().await.remove(0)?.base_offset)
     }
 

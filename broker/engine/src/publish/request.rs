@@ -13,6 +13,7 @@ use super::commit::{self, InFlight, Memory};
 use super::gaps::{Gaps, Span};
 use crate::engine::Engine;
 use crate::error::{Error, ErrorKind};
+use crate::memory::CallerKey;
 use crate::metrics::Metrics;
 use crate::quota::{Charge, Usage};
 use crate::runtime::driver::{AckTo, Committed, Comparer, Promise};
@@ -96,9 +97,11 @@ pub struct Submitted {
 }
 
 impl RequestAppender {
-    pub(crate) fn new(engine: Engine) -> Self {
+    pub(crate) fn new(engine: Engine, session: &Session) -> Self {
+        let (memory, caller) = (engine.budget.undecoded.clone(), CallerKey::of(session));
+        let comparer = Arc::new(Comparer::new(engine.unpacker.clone(), memory, caller));
+
         let rules = Rules { encoding: Encoding::Supported, is_call: false };
-        let comparer = Arc::new(Comparer::new(engine.unpacker.clone()));
         let appender = Appender::new(Cow::Owned(engine), rules);
         Self { appender, comparer, refused: Arc::default(), gaps: Arc::default() }
     }

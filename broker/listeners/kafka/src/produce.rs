@@ -63,7 +63,7 @@ pub(crate) async fn produce(
         () = sleep_until(deadline), if may_expire => return overdue(cx),
     }
     let batches = sent.iter().flatten().map(|(at, data)| batch(at, data, cx.frame_bytes)).collect();
-    let appender = appender.get_or_insert_with(|| cx.broker.appender());
+    let appender = appender.get_or_insert_with(|| cx.broker.appender(&cx.session));
     let submitted = tokio::select! {
         biased;
         submitted = appender.submit(&cx.session, batches) => submitted,

@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use crate::memory::unpack::Unpacker;
+use crate::memory::{CallerKey, Pool};
 use crate::runtime::view::PartitionReader;
 use tokio::sync::Mutex;
 use weir_core::effects::{Mismatch, Refusal};
@@ -10,12 +11,15 @@ use weir_core::effects::{Mismatch, Refusal};
 /// checks of other publishers wait for no more than that.
 pub(crate) struct Comparer {
     unpacker: Unpacker,
+    /// for the batches that wait, within the share of `caller`
+    memory: Pool,
+    caller: CallerKey,
     turn: Mutex<()>,
 }
 
 impl Comparer {
-    pub(crate) fn new(unpacker: Unpacker) -> Self {
-        Self { unpacker, turn: Mutex::default() }
+    pub(crate) fn new(unpacker: Unpacker, memory: Pool, caller: CallerKey) -> Self {
+        Self { unpacker, memory, caller, turn: Mutex::default() }
     }
 
     /// Refuses a batch unless only its timestamps differ from the stored one.
@@ -25,11 +29,13 @@ impl Comparer {
         mismatch: Mismatch,
     ) -> Result<(), Error> {
         let Mismatch { sent, base_offset, refusal, .. } = mismatch;
+        let mut memory = self.memory.take_for(self.caller.clone(), sent.len())?;
         let _turn = self.turn.lock().await;
 
         let mut read = log.uncommitted().read(base_offset, 0).await?.into_iter();
         let stored =
             read.find(|batch| batch.base_offset == base_offset).ok_or(Refusal::Overloaded)?;
+        memory.try_grow_to(sent.len() + stored.data.len())?;
 
         match self.unpacker.is_same_but_for_timestamps([sent, stored.data]).await {
             true => Ok(()),

@@ -1,7 +1,7 @@
 //! Turns the core's replies into the outcomes that callers wait for.
 
 use super::core_loop::CoreLoop;
-use super::requests::{AckTo, Applied, Committed, PendingRequest, Permit, TransactionalAck};
+use super::requests::{AckTo, Applied, Committed, PendingRequest, TransactionalAck};
 use crate::error::{Error, ErrorKind};
 use weir_core::effects::{Mismatch, Refusal, Reply};
 use weir_core::ids::RaftGroupId;
@@ -12,20 +12,18 @@ impl CoreLoop {
     pub(super) fn respond(&self, waiting: PendingRequest, reply: Reply) {
         match waiting {
             PendingRequest::Append(group, to, permit) => {
+                drop(permit); // before the answer, after which the publisher sends more
+
                 let outcome = match reply {
                     Reply::Published { base_offset, append_time_ms } => {
                         Ok(Committed { base_offset, append_time_ms })
                     }
                     Reply::Mismatch(mismatch) => match to {
-                        AckTo::Transactional(ack) => {
-                            return self.compare(group, *mismatch, *ack, permit);
-                        }
+                        AckTo::Transactional(ack) => return self.compare(group, *mismatch, *ack),
                         _ => Err(mismatch.refusal.into()),
                     },
                     other => Err(self.refusal(Some(group), other)),
                 };
-
-                drop(permit); // before the answer, after which the publisher sends more
                 to.send(outcome);
             }
             PendingRequest::Control(group, to) => drop(to.send(match reply {
@@ -59,13 +57,7 @@ impl CoreLoop {
 
     /// Answers after a comparison outside the turn of the core, which ends if the publisher leaves.
     #[cold]
-    fn compare(
-        &self,
-        group: RaftGroupId,
-        mismatch: Mismatch,
-        ack: TransactionalAck,
-        permit: Permit,
-    ) {
+    fn compare(&self, group: RaftGroupId, mismatch: Mismatch, ack: TransactionalAck) {
         let TransactionalAck { mut to, comparer, runtime } = ack;
         let Some(log) = self.view.partition(group) else {
             return drop(to.send(Err(self.view.not_leader(group))));
@@ -78,7 +70,6 @@ impl CoreLoop {
                 () = to.closed() => return,
             };
 
-            drop(permit);
             drop(to.send(checked.map(|()| Committed { base_offset, append_time_ms })));
         });
     }

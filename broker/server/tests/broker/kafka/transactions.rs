@@ -14,7 +14,7 @@ use weir_client::subscriber::Subscriber;
 use weir_harness::{PATIENCE, eventually, eventually_is};
 use weir_kafka::codec::*;
 use weir_proto::v1;
-use weir_records::{Compression, Stamp};
+use weir_records::{Compression, Record, Stamp};
 use weir_security::settings::{AuthorizationMode, Settings};
 
 const ID: &str = "orders.eu/#1";
@@ -313,7 +313,7 @@ async fn a_repeated_batch_may_have_other_timestamps_but_no_other_values() {
     for (sequence, codec) in [(0, Compression::None), (2, Compression::Gzip)] {
         let mut produce = async |records: [(&'static str, i64); 2]| {
             let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence };
-            let records = records.map(|(value, timestamp_ms)| weir_records::Record {
+            let records = records.map(|(value, timestamp_ms)| Record {
                 value: Some(value.into()),
                 timestamp_ms,
                 ..Default::default()
@@ -335,6 +335,43 @@ async fn a_repeated_batch_may_have_other_timestamps_but_no_other_values() {
 
     assert_eq!(producer.end(true).await, Code::NONE);
     assert_eq!(reader.committed(0).await, [10, 500, 10, 500], "the first timestamps");
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn batches_that_await_a_comparison_hold_only_the_share_of_their_caller() {
+    let broker = single().await;
+    let api = broker.running.api();
+    let budget = api.budget();
+    with_topic(&broker, 1).await;
+    let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
+    assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
+
+    let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence: 0 };
+    let mut produce = async |timestamp_ms| {
+        let records =
+            [0, timestamp_ms].map(|timestamp_ms| Record { timestamp_ms, ..Default::default() });
+        let batch = weir_records::encode(&records, Compression::None, Some(stamp)).unwrap();
+        let batch = weir_core::batch::in_transaction(&batch);
+        let request =
+            ProduceRequest { transactional_id: Some(ID.into()), ..producing([(0, batch)]) };
+        producer.client.call(11, &request).await.responses[0].partition_responses[0].error_code
+    };
+    assert_eq!(produce(1).await, Code::NONE);
+
+    let checks = budget.checked.take(usize::MAX).await;
+    let meanwhile = async {
+        eventually("the comparison waits", async || budget.checked.is_wanted()).await;
+        assert_eq!(budget.publishes.free(), budget.publishes.limit());
+        assert!(budget.undecoded.free() < budget.undecoded.limit());
+        drop(checks);
+    };
+    assert_eq!(tokio::join!(produce(2), meanwhile).0, Code::NONE);
+
+    let readers = Vec::from_iter(std::iter::from_fn(|| budget.undecoded.try_take(1 << 10)));
+    assert_eq!(produce(3).await, Code::REQUEST_TIMED_OUT);
+    drop(readers);
+    assert_eq!(produce(3).await, Code::NONE);
     broker.running.stop().await;
 }
 

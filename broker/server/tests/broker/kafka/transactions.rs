@@ -185,6 +185,14 @@ impl Producer {
         code
     }
 
+    /// Sends a batch to partition 0 as part of the transaction, without retries.
+    async fn produce_once(&mut self, batch: &Bytes) -> PartitionProduceResponse {
+        let batch = weir_core::batch::in_transaction(batch);
+        let request =
+            ProduceRequest { transactional_id: Some(ID.into()), ..producing([(0, batch)]) };
+        self.client.call(11, &request).await.responses.remove(0).partition_responses.remove(0)
+    }
+
     async fn send(&mut self, partition: i32, value: i64) {
         if self.version == First {
             assert_eq!(self.add(3, &[partition]).await, [Code::NONE]);
@@ -279,11 +287,7 @@ async fn no_batch_is_acknowledged_behind_those_that_reuse_an_aborted_sequence() 
     let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
     let produce_once = async |producer: &mut Producer, sequence, values: &[i64]| {
         let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence };
-        let batch =
-            weir_core::batch::in_transaction(&timed(values, Compression::None, Some(stamp)));
-        let request =
-            ProduceRequest { transactional_id: Some(ID.into()), ..producing([(0, batch)]) };
-        producer.client.call(11, &request).await.responses[0].partition_responses[0].error_code
+        producer.produce_once(&timed(values, Compression::None, Some(stamp))).await.error_code
     };
 
     producer.send(0, 1).await;
@@ -319,11 +323,7 @@ async fn a_repeated_batch_may_have_other_timestamps_but_no_other_values() {
                 ..Default::default()
             });
             let batch = weir_records::encode(&records, codec, Some(stamp)).unwrap();
-            let batch = weir_core::batch::in_transaction(&batch);
-            let request =
-                ProduceRequest { transactional_id: Some(ID.into()), ..producing([(0, batch)]) };
-            let response = producer.client.call(11, &request).await;
-            let answer = &response.responses[0].partition_responses[0];
+            let answer = producer.produce_once(&batch).await;
             (answer.error_code, answer.base_offset)
         };
 
@@ -352,10 +352,7 @@ async fn batches_that_await_a_comparison_hold_only_the_share_of_their_caller() {
         let records =
             [0, timestamp_ms].map(|timestamp_ms| Record { timestamp_ms, ..Default::default() });
         let batch = weir_records::encode(&records, Compression::None, Some(stamp)).unwrap();
-        let batch = weir_core::batch::in_transaction(&batch);
-        let request =
-            ProduceRequest { transactional_id: Some(ID.into()), ..producing([(0, batch)]) };
-        producer.client.call(11, &request).await.responses[0].partition_responses[0].error_code
+        producer.produce_once(&batch).await.error_code
     };
     assert_eq!(produce(1).await, Code::NONE);
 

@@ -16,7 +16,7 @@ use weir_client::producer::Producer;
 use weir_client::subscriber::{self, Subscriber};
 use weir_client::{Client, Error, Record};
 use weir_harness::{
-    Cluster, PATIENCE, SmallDisk, Spawned, eventually, eventually_is, requests, setting,
+    Cluster, PATIENCE, SmallDisk, Spawned, eventually, eventually_is, metric, requests, setting,
 };
 use weir_proto::v1::log_client::LogClient;
 use weir_proto::v1::subscriber_client::SubscriberClient;
@@ -63,6 +63,22 @@ async fn enqueue(cluster: &Cluster, numbers: Range<u64>) -> u32 {
     earlier
 }
 
+/// Sets a local limit for `t`, and waits until each broker has removed that many numbers. A replica
+/// needs a checkpoint of its own for that, which it writes only while the limit is set.
+async fn leave_every_disk(cluster: &Cluster, client: &Client, count: usize) {
+    alter_topic(client, "t", |spec| spec.local_retention_ms = Some(1_000)).await;
+
+    let series = r#"weir_retention_deleted_bytes_total{topic="default/t"}"#;
+    let bytes = (count * padded(0).len()) as f64;
+    for at in 0..cluster.addresses("metrics").len() {
+        eventually("a broker has removed the records", async || {
+            let deleted = metric(&cluster.get(at, "/metrics").await.unwrap_or_default(), series);
+            if deleted >= bytes { Ok(()) } else { Err((at, deleted)) }
+        })
+        .await;
+    }
+}
+
 /// Fills the queue `jobs` and the topic `t`, whose records it returns. Partition 0 has an aborted
 /// transaction and a warm end, partition 1 is cold, and partition 2 is warm.
 async fn fill(cluster: &Cluster, client: &Client) -> Vec<Numbered> {
@@ -73,6 +89,7 @@ async fn fill(cluster: &Cluster, client: &Client) -> Vec<Numbered> {
     abort_kafka_transaction(cluster, client).await;
     published.extend(publish_numbers(client, "t", 1, 100..180).await);
     published.extend(publish_numbers(client, "t", 0, 10..20).await);
+    leave_every_disk(cluster, client, published.len()).await;
     make_cold(client, &["t", "jobs"]).await;
 
     published.extend(publish_numbers(client, "t", 0, 20..25).await);

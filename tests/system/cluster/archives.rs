@@ -214,7 +214,7 @@ pub(crate) async fn alter_topic(client: &Client, topic: &str, edit: fn(&mut v1::
     make_topic_of(client, topic, spec).await;
 }
 
-/// Waits until all records of these topics have left the disks. Later records stay there.
+/// Waits until all records of these topics have left their leaders' disks. Later ones stay there.
 pub(crate) async fn make_cold(client: &Client, topics: &[&str]) {
     for topic in topics {
         alter_topic(client, topic, |spec| spec.local_retention_ms = Some(1_000)).await;

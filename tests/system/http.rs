@@ -20,14 +20,14 @@ pub(crate) async fn start(brokers: u32, partitions: u32) -> (Cluster, Client, Ve
 }
 
 /// curl repeats a request after 429 and 503.
-fn curl(broker: &str, path: &str) -> Command {
+pub(crate) fn curl(broker: &str, path: &str) -> Command {
     let mut curl = Command::new("curl");
     curl.args(["-sSN", "--noproxy", "*", "--retry", "10", "--max-time", "60"]);
     curl.arg(format!("http://{broker}/v1/{path}"));
     curl
 }
 
-fn post(broker: &str, path: &str, arguments: &[&str]) -> Value {
+pub(crate) fn post(broker: &str, path: &str, arguments: &[&str]) -> Value {
     let output = curl(broker, path).args(arguments).output().expect("curl is installed");
     assert!(output.status.success(), "{output:?}");
     output.stdout.lines().last().unwrap().unwrap().parse().unwrap()

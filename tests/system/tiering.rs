@@ -220,7 +220,7 @@ async fn every_protocol_reads_cold_records_also_after_a_restart_and_from_a_new_r
 /// Starts a broker whose topic `t` has the numbers 1,000 to 1,039 as cold records. Nobody has read
 /// them, so they are in no cache.
 async fn start_cold(bucket: &Bucket) -> (Cluster, Client, Vec<Numbered>) {
-    let (cluster, client) = launch(archiving(1, bucket.path()));
+    let (cluster, client) = launch(archiving(1, bucket.path()).http());
     make_topic(&client, "t", 1, 1).await;
     let published = publish_numbers(&client, "t", 0, 1_000..1_040).await;
     make_cold(&client, &["t"]).await;

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::cluster::kafka_calls::call;
+use crate::http::{curl, post};
+use serde_json::{Value as Json, json};
 use weir_amqp_client::methods::{BasicGet, QueueDelete, QueuePurge, QueuePurgeOk};
 use weir_amqp_client::{Value, short};
 use weir_kafka::codec::{
@@ -80,6 +82,48 @@ async fn a_pull_that_waits_is_told_of_damage() {
     for subscription in ["jobs", "s"] {
         let status = failed_pull(&client, subscription).await;
         assert_eq!(status.code(), tonic::Code::DataLoss, "{subscription}: {status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn http_readers_wait_for_cold_records_while_the_bucket_is_away() {
+    let bucket = Bucket::create();
+    let (cluster, client, _) = start_cold(&bucket).await;
+    let broker = cluster.addresses("http").remove(0);
+    bucket.disconnect();
+    publish_numbers(&client, "t", 0, 1_040..1_045).await;
+
+    let stream = std::thread::spawn({
+        let broker = broker.clone();
+        move || read_events(&broker, &mut String::new(), 45)
+    });
+    let failed = r#"weir_archive_requests_total{operation="get",outcome="failed"}"#;
+    let failures = sum(&cluster, failed).await;
+    eventually("reads are repeated", async || sum(&cluster, failed).await > failures + 5.0).await;
+    let pull = |wait| post(&broker, &format!("subscriptions/s/pull?wait={wait}"), &["-XPOST"]);
+    assert_eq!(pull("2s"), json!({"messages": []}));
+
+    bucket.connect();
+    assert_eq!(stream.join().unwrap(), Vec::from_iter(1_000..1_045));
+    assert_eq!(pull("50s")["messages"][0]["value"], padded(1_000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn http_readers_are_told_the_offsets_of_a_damaged_segment() {
+    let bucket = Bucket::create();
+    let (cluster, _client, _) = start_cold(&bucket).await;
+    let broker = &cluster.addresses("http")[0];
+    damage(&bucket.path(), 1_000);
+
+    let stream = curl(broker, "topics/t/stream?from=earliest").output().unwrap();
+    let stream = String::from_utf8(stream.stdout).unwrap();
+    let (before, problem) = stream.split_once("event: problem\ndata:").expect("a problem");
+    assert!(!before.contains("data:"), "the damage was skipped");
+
+    let pulled = post(broker, "subscriptions/s/pull?wait=50s", &["-XPOST", "--retry", "0"]);
+    for problem in [problem.parse::<Json>().unwrap(), pulled] {
+        let damaged = problem["detail"].as_str().and_then(named_offsets);
+        assert!(damaged.is_some_and(|offsets| offsets.contains(&0)), "{problem}");
     }
 }
 

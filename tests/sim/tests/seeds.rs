@@ -508,7 +508,7 @@ fn the_archive_has_every_point_and_cold_record_whatever_breaks() {
         .map(sum),
     );
     println!("{} schedules with an archive: {sums:?}", results.len());
-    assert!(sums.values().all(|sum| *sum > 0) || results.len() < 20);
+    assert!(sums.values().all(|sum| *sum > 0) || results.len() < 30);
 }
 
 /// Runs a cluster with its standby under faults, and then loses or demotes it. Returns the

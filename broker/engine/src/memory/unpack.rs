@@ -243,35 +243,37 @@ impl Unpacker {
         if bytes.max(batch.len() / 8) * BYTE_WORK <= self.inline_work_max {
             return records::check_records(batch);
         }
-        let memory = if bytes > 0 { Some(self.checked.take(bytes).await) } else { None };
         let batch = batch.clone();
-        let check = move || {
-            let _memory = memory;
-            records::check_records(&batch)
-        };
-        self.at_length(check).await
+        self.in_memory_of_checks(bytes, move || records::check_records(&batch)).await
     }
 
-    /// Compresses the records of a batch again, on a separate thread and in the memory of checks.
+    /// Compresses the records of a batch again.
     pub(crate) async fn repack(&self, batch: &Bytes) -> Result<Bytes, records::NotRepacked> {
-        let memory = self.checked.take(2 * records::repacked_bytes_max(batch)).await;
+        let bytes = 2 * records::repacked_bytes_max(batch);
         let batch = batch.clone();
-        let repack = move || {
-            let _memory = memory;
-            records::repack(&batch)
-        };
-        self.at_length(repack).await
+        self.in_memory_of_checks(bytes, move || records::repack(&batch)).await
     }
 
-    /// Compares the records of two batches, on a separate thread and in the memory of checks.
+    /// Compares the records of two batches.
     pub(crate) async fn is_same_but_for_timestamps(&self, batches: [Bytes; 2]) -> bool {
         let bytes = batches.iter().map(records::decompression_bytes_max).sum();
-        let memory = self.checked.take(bytes).await;
-        let compare = move || {
+        let compare = move || records::is_same_but_for_timestamps(&batches[0], &batches[1]);
+        self.in_memory_of_checks(bytes, compare).await
+    }
+
+    /// Runs long work on a separate thread, once it has `bytes` of the memory for checks.
+    async fn in_memory_of_checks<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let memory = if bytes > 0 { Some(self.checked.take(bytes).await) } else { None };
+        // the work keeps the memory, because it continues if its caller is cancelled
+        let work = move || {
             let _memory = memory;
-            records::is_same_but_for_timestamps(&batches[0], &batches[1])
+            work()
         };
-        self.at_length(compare).await
+        self.at_length(work).await
     }
 
     /// Runs work that encodes or decompresses `bytes`; on a separate thread if that can take long.

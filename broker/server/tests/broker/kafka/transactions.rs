@@ -351,7 +351,7 @@ async fn batches_that_await_a_comparison_hold_only_the_share_of_their_caller() {
     let mut produce = async |timestamp_ms| {
         let records =
             [0, timestamp_ms].map(|timestamp_ms| Record { timestamp_ms, ..Default::default() });
-        let batch = weir_records::encode(&records, Compression::None, Some(stamp)).unwrap();
+        let batch = weir_records::encode(&records, Compression::Gzip, Some(stamp)).unwrap();
         producer.produce_once(&batch).await.error_code
     };
     assert_eq!(produce(1).await, Code::NONE);

@@ -8,10 +8,11 @@ use tokio::sync::Mutex;
 use weir_core::effects::{Mismatch, Refusal};
 
 /// Compares the batches of one connection. It reads and decompresses one at a time, so that the
-/// checks of other publishers wait for no more than that.
+/// checks of other publishers wait for no more than that. The others wait in the memory of their
+/// requests.
 pub(crate) struct Comparer {
     unpacker: Unpacker,
-    /// for the batches that wait, within the share of `caller`
+    /// for the two batches that are compared, within the share of `caller`
     memory: Pool,
     caller: CallerKey,
     turn: Mutex<()>,
@@ -29,13 +30,12 @@ impl Comparer {
         mismatch: Mismatch,
     ) -> Result<(), Error> {
         let Mismatch { sent, base_offset, refusal, .. } = mismatch;
-        let mut memory = self.memory.take_for(self.caller.clone(), sent.len())?;
         let _turn = self.turn.lock().await;
 
         let mut read = log.uncommitted().read(base_offset, 0).await?.into_iter();
         let stored =
             read.find(|batch| batch.base_offset == base_offset).ok_or(Refusal::Overloaded)?;
-        memory.try_grow_to(sent.len() + stored.data.len())?;
+        let _memory = self.memory.take_for(self.caller.clone(), sent.len() + stored.data.len())?;
 
         match self.unpacker.is_same_but_for_timestamps([sent, stored.data]).await {
             true => Ok(()),

@@ -373,6 +373,39 @@ async fn batches_that_await_a_comparison_hold_only_the_share_of_their_caller() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_request_needs_memory_for_only_one_comparison() {
+    let broker = single().await;
+    let api = broker.running.api();
+    let partitions = Vec::from_iter(0..16);
+    with_topic(&broker, 16).await;
+    let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
+    assert_eq!(producer.add(3, &partitions).await, [Code::NONE; 16]);
+
+    let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence: 0 };
+    let mut produce = async |timestamp_ms| {
+        let value = Some(Bytes::from(vec![0; 16 << 10]));
+        let records = [0, timestamp_ms].map(|timestamp_ms| Record {
+            timestamp_ms,
+            value: value.clone(),
+            ..Default::default()
+        });
+        let batch = weir_records::encode(&records, Compression::None, Some(stamp)).unwrap();
+        let batches = partitions.iter().map(|at| (*at, weir_core::batch::in_transaction(&batch)));
+
+        let request = ProduceRequest { transactional_id: Some(ID.into()), ..producing(batches) };
+        let answers = producer.client.call(11, &request).await.responses.remove(0);
+        Vec::from_iter(answers.partition_responses.iter().map(|answer| answer.error_code))
+    };
+    eventually_is("the batches are stored", vec![Code::NONE; 16], async || produce(1).await).await;
+
+    let undecoded = &api.budget().undecoded;
+    let mut readers = Vec::from_iter(std::iter::from_fn(|| undecoded.try_take(1 << 10)));
+    readers.truncate(readers.len() - 128);
+    assert_eq!(produce(2).await, [Code::NONE; 16]);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_share_group_acquires_only_committed_records() {
     let broker = single().await;
     with_topic(&broker, 1).await;

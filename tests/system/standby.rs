@@ -6,11 +6,13 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
 use tempfile::TempDir;
-use weir_amqp_client::Client as AmqpClient;
+use weir_amqp_client::methods::BasicGet;
+use weir_amqp_client::{Client as AmqpClient, short};
 use weir_client::subscriber::Subscriber;
 use weir_client::{Client, Error};
 use weir_harness::{Cluster, eventually, eventually_is, requests};
 use weir_proto::v1::publisher_client::PublisherClient;
+use weir_proto::v1::subscriber_client::SubscriberClient;
 use weir_proto::v1::{self, ArchiveRole, ArchiveState, ArchiveStatus};
 
 /// Points after which one has all earlier changes: the status may lag, and a point may be under way.
@@ -413,6 +415,41 @@ async fn neither_an_undone_demotion_nor_a_rehearsal_stops_the_source() {
     assert!(source.accepts(3).await);
     assert_eq!(rehearsal.numbers().await, [0, 1, 2]);
     assert_eq!(source.numbers().await, [0, 1, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_demoted_cluster_tells_its_consumers_why_they_get_nothing() {
+    let bucket = Bucket::create();
+    let site = Site::primary(3, &bucket).await;
+    site.amqp().await.declare("jobs", &[]).await.unwrap();
+
+    // Two of these brokers forward to the leader.
+    let addresses = site.cluster.addresses("amqp");
+    let mut consumers = Vec::new();
+    for address in &addresses {
+        let mut consumer = AmqpClient::connect(address).await.unwrap();
+        consumer.consume("jobs", 1).await.unwrap();
+        consumers.push(consumer);
+    }
+    site.demote().await;
+
+    for (address, mut earlier) in addresses.iter().zip(consumers) {
+        let mut later = AmqpClient::connect(address).await.unwrap();
+        let mut getter = AmqpClient::connect(address).await.unwrap();
+        let get = BasicGet { queue: short("jobs"), ..Default::default() };
+
+        for closed in [
+            earlier.next().await.unwrap_err(),
+            later.consume("jobs", 1).await.unwrap_err(),
+            getter.call(get).await.unwrap_err(),
+        ] {
+            assert!(closed.1.contains("was demoted"), "{closed:?}");
+        }
+    }
+
+    let pull = v1::PullMessagesRequest { subscription: "jobs".into(), ..Default::default() };
+    let mut service = SubscriberClient::new(site.client.any_broker().await.unwrap());
+    assert_eq!(Error::from(service.pull(pull).await.unwrap_err()).reason(), "STANDBY");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -5,7 +5,9 @@
 //! The other broker may have an earlier version, so operations use only calls that it knows.
 //! Those that start leases stand beside their guards, in `pull.rs` and `receive/attachment.rs`.
 
-use crate::links::{Caller, Node, PATIENCE, from_link, from_peer, from_wire, unreachable};
+use crate::links::{
+    Caller, Node, PATIENCE, from_link, from_peer, from_wire, is_awaited, unreachable,
+};
 use bytes::Bytes;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -79,7 +81,7 @@ impl Caller {
         let call = &call;
         let attempt = |leader: follow::Leader<BrokerId>| async move {
             match self.supervise(at, leader.broker, wait, call).await {
-                Err(error) if error.is_transient() => {
+                Err(error) if is_awaited(&error) => {
                     self.metrics().retried(error.kind.reason());
                     Err(error.message)
                 }

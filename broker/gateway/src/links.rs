@@ -82,6 +82,12 @@ pub(crate) fn from_link(error: LinkError) -> Error {
     }
 }
 
+/// Returns true if a call is repeated here. A client must learn that its cluster is no primary,
+/// because it has to continue at another one.
+pub(crate) fn is_awaited(error: &Error) -> bool {
+    error.is_transient() && error.kind != ErrorKind::Standby
+}
+
 pub(crate) fn unreachable(why: &str) -> Error {
     let text = format!("the leader of the partition is not available ({why}); retry");
     Error::new(ErrorKind::LeaderUnreachable, text)

@@ -5,7 +5,7 @@
 
 use crate::gateway::{CALLS_MAX, Gateway};
 use crate::leader::{Leader, body, subscriber};
-use crate::links::{PATIENCE, unreachable};
+use crate::links::{PATIENCE, is_awaited, unreachable};
 use crate::received::{Handover, Received, Source, is_gone};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -160,7 +160,7 @@ async fn round(
             (Ok(None), None) if is_ready && Instant::now() < until => {
                 probes.push(probe(source, until));
             }
-            (Err(error), None) if error.is_transient() => continue,
+            (Err(error), None) if is_awaited(&error) => continue,
             (Err(error), None) if !is_gone(&error) => return Err(error),
             _ => {}
         }

@@ -11,7 +11,7 @@ pub use ledger::Ledger;
 pub use shares::Credit;
 
 use crate::gateway::Gateway;
-use crate::links::{Caller, unreachable};
+use crate::links::{Caller, is_awaited, unreachable};
 use crate::received::{Received, Source, is_gone};
 use attachment::{Attachment, Event, Events, Requests};
 use futures::StreamExt as _;
@@ -160,7 +160,7 @@ impl Gateway {
             for place in places {
                 let source = consumer.source(place);
                 match attachment::open(&source, &consumer.spec, consumer.standing()).await {
-                    Err(error) if !error.is_transient() && !is_gone(&error) => return Err(error),
+                    Err(error) if !is_awaited(&error) && !is_gone(&error) => return Err(error),
                     attached => first.push((source, attached.ok())),
                 }
             }
@@ -247,7 +247,7 @@ impl Shared {
                     seen = None;
                     // otherwise the next interval finds out whether the subscription remains
                     let ended = if is_gone(&error) { self.spec.queue.and_then(|_| self.partitions().err()) } else { Some(error) };
-                    match ended.filter(|error| !error.is_transient() && !is_gone(error)) {
+                    match ended.filter(|error| !is_awaited(error) && !is_gone(error)) {
                         Some(error) => drop(self.out.send(Err(error))),
                         None => self.ledger.remove(key),
                     }
@@ -266,7 +266,7 @@ impl Shared {
                     }
                     all.extend(new.into_iter().map(|place| self.follow(self.source(place), None)));
                 }
-                Some(Err(error)) if !error.is_transient() => drop(self.out.send(Err(error))),
+                Some(Err(error)) if !is_awaited(&error) => drop(self.out.send(Err(error))),
                 _ => {}
             }
         }
@@ -309,7 +309,7 @@ impl Shared {
                 Ok(attached) => self.serve(&source, attached, &turns).await,
                 Err(error) => error,
             };
-            if self.out.is_closed() || !error.is_transient() {
+            if self.out.is_closed() || !is_awaited(&error) {
                 return (key, error);
             }
             self.caller.metrics().retried(error.kind.reason());

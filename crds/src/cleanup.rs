@@ -9,7 +9,8 @@ use weir_proto::{limits, v1};
 
 /// CEL rule of a topic's spec.
 pub(crate) const RETENTION_RULE: &str = "!has(self.retention) || !has(self.cleanup) || \
-    !has(self.cleanup.policy) || self.cleanup.policy != 'compact'";
+    !has(self.cleanup.policy) || self.cleanup.policy != 'compact' || \
+    !(has(self.retention.time) || has(self.retention.bytes))";
 /// Message for a spec that violates [`RETENTION_RULE`].
 pub(crate) const RETENTION_MESSAGE: &str =
     "a topic with the policy compact has no retention; omit it, or use compactAndDelete";

@@ -256,10 +256,10 @@ impl Topic {
         if memory && self.spec.cleanup.as_ref().is_some_and(|c| c.policy != CleanupPolicy::Delete) {
             return Err(invalid("spec.cleanup.policy", NO_COMPACTION));
         }
-        if self.spec.retention.is_some() && !self.spec.has_retention() {
+        let retention = self.spec.retention.clone().unwrap_or_default();
+        if (retention.time.is_some() || retention.bytes.is_some()) && !self.spec.has_retention() {
             return Err(invalid("spec.retention", RETENTION_MESSAGE));
         }
-        let retention = self.spec.retention.clone().unwrap_or_default();
         let largest = bytes(limits::BATCH_BYTES, &self.spec.max_message_bytes)?;
         let rate = self.spec.limits.clone().unwrap_or_default().publish_bytes_per_second;
         let spec = v1::TopicSpec {

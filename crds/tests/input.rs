@@ -259,9 +259,12 @@ fn local_limits_are_read_and_get_a_note_with_compaction() {
     );
     assert!(declared.notes.is_empty());
 
-    let (declared, _) = read(local + "  cleanup: {policy: compactAndDelete}\n");
-    let fields = declared.notes.iter().filter_map(|note| note.message.split(':').next());
-    assert_eq!(Vec::from_iter(fields), ["spec.retention.localTime", "spec.retention.localBytes"]);
+    for policy in ["compact", "compactAndDelete"] {
+        let (declared, _) = read(format!("{local}  cleanup: {{policy: {policy}}}\n"));
+        let fields = declared.notes.iter().filter_map(|note| note.message.split(':').next());
+        let expected = ["spec.retention.localTime", "spec.retention.localBytes"];
+        assert_eq!(Vec::from_iter(fields), expected, "{policy}");
+    }
 }
 
 #[test]

@@ -276,7 +276,7 @@ spec:
             - message: 'topicName cannot change: create a new topic'
               rule: has(self.topicName) == has(oldSelf.topicName) && (!has(self.topicName) || self.topicName == oldSelf.topicName)
             - message: a topic with the policy compact has no retention; omit it, or use compactAndDelete
-              rule: '!has(self.retention) || !has(self.cleanup) || !has(self.cleanup.policy) || self.cleanup.policy != ''compact'''
+              rule: '!has(self.retention) || !has(self.cleanup) || !has(self.cleanup.policy) || self.cleanup.policy != ''compact'' || !(has(self.retention.time) || has(self.retention.bytes))'
             - message: a topic with the durability memory has one replica; omit replicas
               rule: self.durability != 'memory' || !has(self.replicas) || self.replicas == 1
             - message: a topic with the durability memory is not compacted; use the policy delete

@@ -84,14 +84,16 @@ fn is_address(text: &str) -> bool {
 }
 
 fn check_names(listener: &Listener, earlier: &[Listener]) -> Result<(), String> {
-    let Listener { name, port, advertise, namespace, .. } = listener;
+    let Listener { name, port, ports, advertise, namespace, .. } = listener;
     require(is_label(name), "name: use at most 63 lowercase letters, digits and hyphens")?;
     require(
         !RESERVED.contains(&&**name) && earlier.iter().all(|other| other.name != *name),
         "name: another port has this name; use another one",
     )?;
+    // With `ports`, only the broker can tell, when it binds them.
+    let differs = |other: &Listener| other.port != *port || !other.ports.is_empty();
     require(
-        *port == Some(0) || earlier.iter().all(|other| other.port != *port),
+        *port == Some(0) || !ports.is_empty() || earlier.iter().all(differs),
         "port: another listener has this port; use another one",
     )?;
     require(advertise.values().all(|address| is_address(address)), "advertise: use host:port")?;
@@ -226,6 +228,16 @@ mod tests {
             assert_eq!(found.trim_start_matches("listeners[1]."), refused, "{second}");
         }
         assert_eq!(refused_field(json!({})), "listeners");
+    }
+
+    #[test]
+    fn a_listener_with_ports_for_its_brokers_needs_no_port() {
+        let first = json!(Settings::open().listeners[0]);
+        let mut second = first.clone();
+        (second["name"], second["ports"]) = (json!("second"), json!({"b": 9}));
+
+        assert_eq!(refused_field(json!({"listeners": [first, second]})), "");
+        assert_eq!(refused_field(json!({"listeners": [second, first]})), "");
     }
 
     #[test]

@@ -228,7 +228,7 @@ impl Gateway {
     ///
     /// # Errors
     /// If the call as a whole fails, nothing is stored. A message that fails with
-    /// `LeaderUnreachable` or `LeadershipLost` may be stored.
+    /// `LeaderUnreachable`, `LeadershipLost` or `Standby` may be stored.
     pub fn publish<'a>(
         &'a self,
         session: &'a Session,

@@ -67,7 +67,7 @@ impl Broker {
         self.engine.authorize_ahead(session, action, Resource::Topic(topic))?;
 
         let meta = self.engine.view.metadata.borrow();
-        // A gateway would repeat the leader's refusal until its deadline.
+        // A gateway's producer would repeat the leader's refusal until its deadline.
         if action == Action::Publish && meta.refuses_clients() {
             return Err(Refusal::Standby.into());
         }

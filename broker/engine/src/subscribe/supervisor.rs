@@ -66,7 +66,7 @@ impl Subscriptions {
                 std::mem::replace(&mut seen, (view.metadata(), access.generation()));
             let (former, present) = seen.0.changed_since(&before);
             self.wake(&before, former);
-            if generation == seen.1 {
+            if generation == seen.1 && before.refuses_clients() == seen.0.refuses_clients() {
                 self.wake(&seen.0, present);
             } else {
                 self.wake(&seen.0, seen.0.subscriptions.values());

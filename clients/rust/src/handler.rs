@@ -86,6 +86,7 @@ impl Client {
             tasks: JoinSet::new(),
             stream: None,
             reports: FuturesUnordered::new(),
+            logged_cause: None,
             error: None,
         };
         dispatcher.run(receiver, stop.map(drop).boxed()).boxed()
@@ -118,6 +119,8 @@ struct Dispatcher<'a> {
     tasks: JoinSet<()>,
     stream: Option<BoxStream<'static, Result<v1::ReceiveResponse, Error>>>,
     reports: FuturesUnordered<ReportCall>,
+    /// The cause that was logged for the last attempts to open a stream.
+    logged_cause: Option<String>,
     /// The first permanent error.
     error: Option<Error>,
 }
@@ -142,7 +145,10 @@ impl Dispatcher<'_> {
                 Some((partition, result)) = self.reports.next() => self.reported(partition, result),
                 Some((id, event)) = events.recv() => self.note(id, event),
                 Some(Some(response)) = response => match response {
-                    Ok(response) => self.leases.receive(response, Instant::now()),
+                    Ok(response) => {
+                        self.logged_cause = None;
+                        self.leases.receive(response, Instant::now());
+                    }
                     Err(error) => self.end_stream(error),
                 },
             }
@@ -194,8 +200,10 @@ impl Dispatcher<'_> {
         self.leases.end_stream(Instant::now());
 
         match error {
+            Error::Deadline { last, .. } if self.logged_cause.as_ref() == Some(&last) => {}
             Error::Deadline { last, .. } => {
                 tracing::warn!(subscription = &*self.subscription, last, "reopening the stream");
+                self.logged_cause = Some(last);
             }
             permanent => self.fail(permanent),
         }

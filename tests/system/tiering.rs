@@ -244,6 +244,12 @@ async fn read_from(
     Ok(())
 }
 
+async fn failed_reads_are_repeated(cluster: &Cluster) {
+    let failed = r#"weir_archive_requests_total{operation="get",outcome="failed"}"#;
+    let failures = sum(cluster, failed).await;
+    eventually("reads are repeated", async || sum(cluster, failed).await > failures + 5.0).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn only_cold_readers_wait_while_the_bucket_is_away() {
     let bucket = Bucket::create();
@@ -274,9 +280,7 @@ async fn only_cold_readers_wait_while_the_bucket_is_away() {
     read_from(&client, "t", 40, |message| fetched.push(Numbered::of(message))).await.unwrap();
     assert_eq!(fetched, warm);
 
-    let failed = r#"weir_archive_requests_total{operation="get",outcome="failed"}"#;
-    let failures = sum(&cluster, failed).await;
-    eventually("reads are repeated", async || sum(&cluster, failed).await > failures + 5.0).await;
+    failed_reads_are_repeated(&cluster).await;
     assert!(deliveries.as_mut().now_or_never().is_none(), "the subscription did not wait");
     is_stalled_by(&client, "archive").await;
 

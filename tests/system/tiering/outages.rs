@@ -97,9 +97,7 @@ async fn http_readers_wait_for_cold_records_while_the_bucket_is_away() {
         let broker = broker.clone();
         move || read_events(&broker, &mut String::new(), 45)
     });
-    let failed = r#"weir_archive_requests_total{operation="get",outcome="failed"}"#;
-    let failures = sum(&cluster, failed).await;
-    eventually("reads are repeated", async || sum(&cluster, failed).await > failures + 5.0).await;
+    failed_reads_are_repeated(&cluster).await;
     let pull = |wait| post(&broker, &format!("subscriptions/s/pull?wait={wait}"), &["-XPOST"]);
     assert_eq!(pull("2s"), json!({"messages": []}));
 

@@ -1,9 +1,10 @@
 //! The settings of topics and subscriptions, as their schemas describe them. The command line makes
 //! a flag of each.
 
-use crate::{Subscription, Topic};
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::CustomResourceExt as _;
+use crate::subscription::SubscriptionSpec;
+use crate::topic::TopicSpec;
+use schemars::JsonSchema;
+use schemars::generate::SchemaSettings;
 use serde_json::Value;
 use std::ops::RangeInclusive;
 
@@ -39,17 +40,20 @@ pub enum FieldKind {
 
 /// Returns the settings of a Topic, by path.
 pub fn of_topic() -> Vec<Field> {
-    of(Topic::crd())
+    of::<TopicSpec>()
 }
 
 /// Returns the settings of a Subscription, by path.
 pub fn of_subscription() -> Vec<Field> {
-    of(Subscription::crd())
+    of::<SubscriptionSpec>()
 }
 
-fn of(definition: CustomResourceDefinition) -> Vec<Field> {
-    let schema = serde_json::json!(definition.spec.versions[0].schema);
-    leaves("spec".to_owned(), &schema["openAPIV3Schema"]["properties"]["spec"])
+/// Reads the plain schema of a spec. Each start of `weir` does this, and making the whole resource
+/// definition would take most of a short command's time.
+fn of<Spec: JsonSchema>() -> Vec<Field> {
+    let settings = SchemaSettings::default().with(|settings| settings.inline_subschemas = true);
+    let schema = Spec::json_schema(&mut settings.into_generator());
+    leaves("spec".to_owned(), schema.as_value())
 }
 
 fn leaves(path: String, schema: &Value) -> Vec<Field> {
@@ -62,17 +66,55 @@ fn leaves(path: String, schema: &Value) -> Vec<Field> {
 }
 
 fn kind(schema: &Value) -> FieldKind {
-    if let Some(words) = schema["enum"].as_array() {
-        let words = words.iter().filter_map(Value::as_str);
+    // an optional enum is one of its words, or null
+    let present = schema["anyOf"].get(0).unwrap_or(schema);
+    if let Some(variants) = present["oneOf"].as_array() {
+        let words = variants.iter().filter_map(|variant| variant["const"].as_str());
         return FieldKind::Choice(words.map(str::to_owned).collect());
     }
+
+    // any other optional field has two types, of which null is the second
+    let name = schema["type"].get(0).unwrap_or(&schema["type"]);
     let bound = |name: &str| schema[name].as_f64().map(|bound| bound as u64);
-    match schema["type"].as_str() {
+    match name.as_str() {
         Some("boolean") => FieldKind::Switch,
         Some("integer") => {
             FieldKind::Count(bound("minimum").unwrap_or(0)..=bound("maximum").unwrap_or(u64::MAX))
         }
         Some("array") => FieldKind::List,
         _ => FieldKind::Text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Subscription, Topic};
+    use kube::CustomResourceExt as _;
+    use serde_json::json;
+
+    #[test]
+    fn each_field_has_the_text_and_the_values_of_its_resource_definition() {
+        for (definition, fields) in
+            [(Topic::crd(), of_topic()), (Subscription::crd(), of_subscription())]
+        {
+            let root = json!(definition.spec.versions[0].schema)["openAPIV3Schema"].take();
+            for Field { path, description, kind } in fields {
+                let schema = path.split('.').fold(&root, |outer, name| &outer["properties"][name]);
+                assert_eq!(schema["description"].as_str().unwrap().replace('\n', " "), description);
+
+                let words = schema["enum"].as_array().into_iter().flatten();
+                let words: Vec<&str> = words.filter_map(Value::as_str).collect();
+                let (type_name, choices) = match kind {
+                    FieldKind::Switch => ("boolean", vec![]),
+                    FieldKind::Count(_) => ("integer", vec![]),
+                    FieldKind::Choice(choices) => ("string", choices),
+                    FieldKind::Text => ("string", vec![]),
+                    FieldKind::List => ("array", vec![]),
+                };
+                assert_eq!(schema["type"], type_name, "{path}");
+                assert_eq!(words, choices, "{path}");
+            }
+        }
     }
 }

@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+import sys
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -27,6 +28,12 @@ PROTOCOLS = {
 }
 # The two large test programs, whose modules are selected singly.
 MODULAR = {"system": "tests/system", "broker": "broker/server/tests/broker"}
+# These search folders, or read files that other files name, so any change can affect them. They take seconds.
+SEARCHING_CRATES = {"weir-tidy", "weir-interface-tests"}
+SEARCHING_TESTS = (
+    *("reference_is_current", "the_generated_code_is_current"),
+    *("every_manifest_in_the_documentation_is_valid", "every_ignored_test_names_the_target_that_runs_it"),
+)
 
 
 def git(*arguments: str) -> list[str]:
@@ -35,8 +42,15 @@ def git(*arguments: str) -> list[str]:
 
 def changed_files(base: str) -> list[str]:
     """Returns the files that differ from where this branch left `base`, also those that are not committed."""
-    changed = git("diff", "--name-only", "--no-renames", "--merge-base", base)
-    return changed + git("ls-files", "--others", "--exclude-standard")
+    try:
+        changed = git("diff", "--name-only", "--no-renames", "--merge-base", base, "--")
+    except subprocess.CalledProcessError:
+        sys.exit(f"cannot compare with {base}; set BASE to a branch or commit that shares history with this one")
+
+    changed += git("ls-files", "--others", "--exclude-standard")
+    if not changed:
+        sys.exit(f"no file differs from {base}; name an earlier commit, as in BASE=HEAD~1")
+    return changed
 
 
 def is_below(file: str, paths: Iterable[str]) -> bool:
@@ -107,7 +121,8 @@ class Reach:
         parts = [f"(package({crate}) - ({modular}))" for crate in sorted(self.crates)]
         parts += [f"binary({program})" for program in sorted(self.test_programs)]
         parts += [f"(binary({program}) & test(/^{module}::/))" for program, module in sorted(self.modules)]
-        return " | ".join(parts) or "none()"
+        parts += [f"test({name})" for name in SEARCHING_TESTS]
+        return " | ".join(parts)
 
 
 def reach_of_code(crates: list[Crate], changed: set[str], reach: Reach) -> None:
@@ -125,11 +140,9 @@ def reach_of_code(crates: list[Crate], changed: set[str], reach: Reach) -> None:
         if crate and general & {crate.name, *crate.test_imports}:
             reach.test_programs.add(program)
 
-    if rebuilt & PROGRAMS:
-        reach.crates.add("weir-interface-tests")
     if general & PROGRAMS:
         reach.has_new_programs = True
-        reach.test_programs.add("system")
+        reach.test_programs |= MODULAR.keys()
         reach.crates |= {crate.name for crate in crates if "weir-harness" in crate.imports | crate.test_imports}
 
 
@@ -148,22 +161,23 @@ def reach_of_data(crates: list[Crate], file: str, reach: Reach) -> None:
 
 
 def reach_of(crates: list[Crate], files: list[str]) -> Reach:
-    reach = Reach(crates={"weir-tidy"})
+    reach = Reach(crates=set(SEARCHING_CRATES))
     code: set[str] = set()
 
     for file in files:
         crate = owner(crates, file)
         program = next((name for name, folder in MODULAR.items() if is_below(file, [folder])), None)
+        if not crate or not file.endswith(".rs"):
+            reach_of_data(crates, file, reach)
+
         if is_below(file, EVERYTHING):
             code |= {crate.name for crate in crates}
         elif program:
             reach_of_test(crates, program, file, reach)
         elif not crate or file.endswith(".md"):
-            reach_of_data(crates, file, reach)
+            continue
         elif is_below(file, [f"{crate.folder}/tests"]):
             reach.crates.add(crate.name)
-            if not file.endswith(".rs"):
-                reach_of_data(crates, file, reach)
         else:
             code.add(crate.name)
 

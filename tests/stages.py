@@ -191,6 +191,7 @@ def run_lanes(stages: list[Stage], begun: float) -> list[Run]:
     finally:
         for run in running.values():
             os.killpg(run.process.pid, signal.SIGTERM)
+        for run in running.values():
             run.process.wait()
     return ended
 
@@ -243,9 +244,6 @@ def test() -> list[Run]:
 
 def check(base: str) -> list[Run]:
     files = changed_files(base)
-    if not files:
-        sys.exit(f"no file differs from {base}; name an earlier commit, as in: make check BASE=HEAD~1")
-
     all_stages = load()
     stages = narrow(all_stages, files, reach_of(load_crates(), files))
     names = {stage.name for stage in stages}

@@ -2,7 +2,14 @@
 
 import unittest
 
-from changes import PROGRAMS, PROTOCOLS, load_crates, reach_of
+from changes import (
+    PROGRAMS,
+    PROTOCOLS,
+    SEARCHING_CRATES,
+    SEARCHING_TESTS,
+    load_crates,
+    reach_of,
+)
 from stages import load, narrow
 
 CRATES = load_crates()
@@ -19,7 +26,16 @@ def further_stages(*files):
 
 class Reach(unittest.TestCase):
     def test_the_tables_name_crates_that_exist(self):
-        self.assertLessEqual(PROGRAMS | PROTOCOLS.keys(), {crate.name for crate in CRATES})
+        self.assertLessEqual(PROGRAMS | PROTOCOLS.keys() | SEARCHING_CRATES, {crate.name for crate in CRATES})
+
+    def test_any_change_reaches_the_tests_that_search_the_repository(self):
+        sources = "".join(text for crate in CRATES for text in crate.sources.values())
+        for name in SEARCHING_TESTS:
+            self.assertIn(f"{name}() {{", sources)
+            self.assertIn(f"test({name})", reach("docs/concepts.md").filterset())
+
+    def test_a_file_in_one_crate_reaches_the_tests_of_another_that_name_it(self):
+        self.assertIn("weir-proto", reach("broker/peer/proto/peer.proto").crates)
 
     def test_the_core_reaches_the_simulation_and_all_that_starts_a_broker(self):
         found = reach("broker/core/src/lib.rs")
@@ -40,11 +56,11 @@ class Reach(unittest.TestCase):
     def test_the_listener_that_all_tests_use_reaches_them_all(self):
         self.assertEqual(reach("broker/listeners/grpc/src/lib.rs").test_programs, {"system", "broker"})
 
-    def test_a_command_reaches_the_system_tests(self):
-        self.assertIn("system", reach("cli/src/main.rs").test_programs)
+    def test_a_command_reaches_all_tests_that_start_programs(self):
+        self.assertEqual(reach("cli/src/main.rs").test_programs, {"system", "broker"})
 
     def test_a_test_reaches_no_dependants(self):
-        self.assertEqual(reach("broker/store/tests/damage.rs").crates, {"weir-store", "weir-tidy"})
+        self.assertEqual(reach("broker/store/tests/damage.rs").crates, {"weir-store", *SEARCHING_CRATES})
 
     def test_a_module_of_tests_reaches_those_that_import_it(self):
         self.assertEqual(reach("tests/system/omitted.rs").modules, {("system", "omitted")})
@@ -59,6 +75,11 @@ class Reach(unittest.TestCase):
 
     def test_a_library_in_another_language_reaches_its_stage(self):
         self.assertEqual(further_stages("clients/go/client.go"), {"libraries"})
+        self.assertEqual(further_stages("docs/guides/go.md"), {"libraries"})
+
+    def test_what_the_tests_of_clients_share_reaches_their_stages(self):
+        self.assertEqual(further_stages("tests/pytest.ini"), {"libraries", "rabbitmq", "activemq"})
+        self.assertEqual(further_stages("tests/system/clients/mod.rs"), {"kafka"})
 
     def test_the_lock_file_reaches_everything(self):
         self.assertEqual(reach("Cargo.lock").crates, {crate.name for crate in CRATES})

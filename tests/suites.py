@@ -27,9 +27,11 @@ ignored_system_tests() { cargo_test --test system -- --ignored --nocapture --tes
 """
 # A run with one of these variables is not the whole suite as planned, so its result is not kept.
 VARIATIONS = (
-    *("ONLY", "FILES", "SUITE", "ADAPTERS", "SCENARIOS", "AGAINST"),
-    *("SEED", "MINUTES", "ROUNDS", "RUNS", "KILLS", "SHARDS"),
+    *("ONLY", "FILES", "SUITE", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST"),
+    *("SEED", "MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
 )
+# These targets of the Makefile compile. They are made last, so that a missing tool is named first.
+COMPILING = ("rocksdb", "programs", "example-programs", "build")
 
 
 @dataclass
@@ -54,10 +56,14 @@ class Suite:
     paths: list[str]
     command: str
     packages: list[str] = field(default_factory=list)
+    lister: str = ""
     short: str = ""
     short_minutes: float = 0
     variables: dict[str, str] = field(default_factory=dict)  # only in a short part
     last: Result | None = None
+
+    def needs_root(self) -> bool:
+        return "deps-e2e" in self.needs or "needs root" in self.subject
 
     def protects(self, file: str) -> bool:
         return is_below(file, self.paths)
@@ -94,6 +100,30 @@ def load() -> list[Suite]:
     return suites
 
 
+def with_all_paths(suites: list[Suite]) -> list[Suite]:
+    """Adds the files of each suite's ignored tests, and those that its lister prints."""
+    attributes = git("grep", "--untracked", "-E", r"^\s*#\[ignore", "--", "*.rs")
+
+    extended = []
+    for suite in suites:
+        tests = {line.partition(":")[0] for line in attributes if suite.name in re.findall(r"make ([\w-]+)", line)}
+        listed = subprocess.check_output(suite.lister.split(), cwd=ROOT, text=True) if suite.lister else ""
+        extended.append(replace(suite, paths=[*suite.paths, *sorted(tests), *listed.splitlines()]))
+    return extended
+
+
+def affected_by(suites: list[Suite], changed: list[str]) -> list[Suite]:
+    return [suite for suite in suites if any(map(suite.protects, changed))]
+
+
+def runnable(suites: list[Suite], is_root: bool) -> list[Suite]:
+    """Returns the suites that this user can run, and names the others."""
+    barred = [suite.name for suite in suites if suite.needs_root() and not is_root]
+    if barred:
+        print(f"left out, because they need root: {', '.join(barred)}", flush=True)
+    return [suite for suite in suites if suite.name not in barred]
+
+
 def longest_waiting(suites: list[Suite], minutes: float) -> list[Suite]:
     """The first suite is taken even if it does not fit, or a long one would never run."""
     selected: list[Suite] = []
@@ -105,12 +135,11 @@ def longest_waiting(suites: list[Suite], minutes: float) -> list[Suite]:
 
 
 def best_fitting(suites: list[Suite], changed: list[str], minutes: float) -> tuple[list[Suite], list[Suite]]:
-    """Returns what fits the time, and the suites that protect a change and do not run whole.
+    """Of the suites that protect a change, returns what fits the time, and those that do not run whole.
 
     Short parts are taken first, so that one long suite does not displace all others.
     """
-    protecting = [suite for suite in suites if any(map(suite.protects, changed))]
-    protecting.sort(key=lambda suite: suite.expected_minutes())
+    protecting = sorted(suites, key=lambda suite: suite.expected_minutes())
     protecting.sort(key=lambda suite: suite.fit(changed), reverse=True)
     short_parts = [suite.short_part(changed) for suite in protecting if suite.short]
 
@@ -127,11 +156,13 @@ def run(suite: Suite) -> Result:
     print(f"suite {suite.title()}: {suite.subject}", flush=True)
     commit = git("rev-parse", "--short", "HEAD")[0]
     packages = "MORE_PACKAGES=" + " ".join(suite.packages)
-    prepare = ["make", "--no-print-directory", "deps", *suite.needs, packages]
+    needs = sorted(suite.needs, key=lambda target: target in COMPILING)
+    prepare = ["make", "--no-print-directory", "deps", *needs, packages]
     is_prepared = subprocess.call(prepare, cwd=ROOT) == 0
 
     variables = os.environ | suite.variables
-    if "build" in suite.needs:
+    has_other_programs = variables.get("WEIR_BIN_DIR") != variables.get("QUICK_DIR")
+    if "build" in suite.needs and not has_other_programs:
         variables["WEIR_BIN_DIR"] = os.environ["SHIPPED_DIR"]
 
     begun = time.monotonic()
@@ -139,7 +170,7 @@ def run(suite: Suite) -> Result:
     passed = is_prepared and subprocess.call(command, cwd=ROOT, env=variables) == 0
     result = Result(time.time(), (time.monotonic() - begun) / 60, passed, commit)
 
-    if not any(map(variables.get, VARIATIONS)):
+    if not has_other_programs and not any(map(variables.get, VARIATIONS)):
         RESULTS.mkdir(parents=True, exist_ok=True)
         (RESULTS / f"{suite.name}.json").write_text(json.dumps(asdict(result)))
     return result
@@ -195,6 +226,7 @@ def main() -> None:
     verbs.add_parser("long").add_argument("minutes", type=float)
     arguments = parser.parse_args()
 
+    is_root = os.geteuid() == 0
     match arguments.verb:
         case "list":
             for suite in suites:
@@ -205,10 +237,12 @@ def main() -> None:
             run_all([suite for suite in suites if suite.name == arguments.name])
         case "affected":
             forget_minutes()
-            run_all(*best_fitting(suites, changed_files(arguments.base), arguments.minutes))
+            changed = changed_files(arguments.base)
+            candidates = runnable(affected_by(with_all_paths(suites), changed), is_root)
+            run_all(*best_fitting(candidates, changed, arguments.minutes))
         case "long":
             forget_minutes()
-            run_all(longest_waiting(suites, arguments.minutes))
+            run_all(longest_waiting(runnable(suites, is_root), arguments.minutes))
 
 
 if __name__ == "__main__":

@@ -2,7 +2,16 @@
 
 import unittest
 
-from suites import Result, Suite, best_fitting, longest_waiting
+from suites import (
+    Result,
+    Suite,
+    affected_by,
+    best_fitting,
+    load,
+    longest_waiting,
+    runnable,
+    with_all_paths,
+)
 
 
 def suite(name, minutes, last=None):
@@ -39,7 +48,7 @@ class Budget(unittest.TestCase):
     )
 
     def plan(self, minutes):
-        selected, left_out = best_fitting(self.SUITES, self.CHANGED, minutes)
+        selected, left_out = best_fitting(affected_by(self.SUITES, self.CHANGED), self.CHANGED, minutes)
         self.assertLessEqual(sum(suite.expected_minutes() for suite in selected), minutes)
         return [suite.title() for suite in selected], [suite.name for suite in left_out]
 
@@ -58,6 +67,28 @@ class Budget(unittest.TestCase):
     def test_a_short_part_gets_the_changed_files_that_it_protects(self):
         variables = self.SUITES[2].short_part(self.CHANGED).variables
         self.assertEqual(variables, {"RUNS": "9", "FILES": r"core/delivery/leases\.rs"})
+
+
+class Table(unittest.TestCase):
+    SUITES = with_all_paths(load())
+
+    def affected(self, file):
+        return {suite.name for suite in affected_by(self.SUITES, [file])}
+
+    def test_only_a_file_with_a_mutation_or_its_description_selects_the_mutants(self):
+        self.assertNotIn("mutants", self.affected("broker/gateway/src/lib.rs"))
+        self.assertNotIn("mutants", self.affected("tests/mutants/run.py"))
+        self.assertIn("mutants", self.affected("broker/core/src/features.rs"))
+        self.assertIn("mutants", self.affected("tests/mutants/archive.toml"))
+
+    def test_an_ignored_test_selects_the_suites_that_it_names(self):
+        self.assertEqual(self.affected("tests/system/soak.rs"), {"soak"})
+        self.assertEqual(self.affected("e2e/tests/platform.rs"), {"e2e-ipv6", "e2e-oldest"})
+
+    def test_only_root_gets_the_suites_that_need_root(self):
+        suites = [suite for suite in self.SUITES if suite.name in ("compat", "memory", "e2e-repair")]
+        self.assertEqual(runnable(suites, is_root=True), suites)
+        self.assertEqual([suite.name for suite in runnable(suites, is_root=False)], ["compat"])
 
 
 if __name__ == "__main__":

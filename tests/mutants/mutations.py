@@ -46,6 +46,7 @@ class Mutation:
     file: str
     old: str
     new: str
+    source: str = ""  # the file that describes it
 
     def __post_init__(self) -> None:
         if self.suite not in SUITES:
@@ -54,6 +55,11 @@ class Mutation:
     @property
     def suite(self) -> str:
         return self.test.partition("/")[0]
+
+    @property
+    def files(self) -> tuple[str, str]:
+        """The files whose change can affect it."""
+        return self.file, self.source
 
     def tests(self) -> list[str]:
         """Returns the test that is expected to fail, and then all tests of the file."""
@@ -76,5 +82,7 @@ class Mutation:
 
 def load() -> list[Mutation]:
     """Reads all files as one document, so that a label cannot occur twice."""
-    text = "\n".join(file.read_text() for file in sorted(Path(__file__).parent.glob("*.toml")))
-    return [Mutation(label, **keys) for label, keys in tomllib.loads(text).items()]
+    texts = {f"tests/mutants/{file.name}": file.read_text() for file in sorted(Path(__file__).parent.glob("*.toml"))}
+    sources = {label: source for source, text in texts.items() for label in tomllib.loads(text)}
+    table = tomllib.loads("\n".join(texts.values()))
+    return [Mutation(label, source=sources[label], **keys) for label, keys in table.items()]

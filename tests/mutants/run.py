@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Breaks one guarantee after another in a copy of the tree, and checks that a test fails each time.
 
-ONLY=REGEX selects mutations by their labels, and FILES=REGEX by their files.
+ONLY=REGEX selects mutations by their labels, and FILES=REGEX by the files that they change or are described in.
 """
 
 import argparse
@@ -136,9 +136,13 @@ def is_applicable(mutation: Mutation) -> bool:
 def main() -> bool:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="only check that each mutation finds its code")
+    parser.add_argument("--files", action="store_true", help="only print the files that FILES can select")
     arguments = parser.parse_args()
 
     mutations = load()
+    if arguments.files:
+        print(*sorted({file for mutation in mutations for file in mutation.files}), sep="\n")
+        return True
     if list(filter(is_applicable, mutations)) != mutations:
         return False
     if arguments.check:
@@ -146,7 +150,7 @@ def main() -> bool:
 
     labels = re.compile(os.environ.get("ONLY", ""))
     files = re.compile(os.environ.get("FILES", ""))
-    selected = [mutation for mutation in mutations if labels.search(mutation.label) and files.search(mutation.file)]
+    selected = [each for each in mutations if labels.search(each.label) and any(map(files.search, each.files))]
     if not selected:
         sys.exit("ONLY and FILES select no mutation")
 

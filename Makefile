@@ -50,18 +50,18 @@ test: test-needs ## run all tests that need no Kubernetes, with one summary at t
 check: test-needs ## lint and test what the changes since BASE (main) can affect
 	@RUNS=100 ./tests/stages.py check $(or $(BASE),main)
 
-system: programs nextest ## run the system tests, or with ONLY=NAME those that have NAME in their names
+system: nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
 	$(NEXTEST) --test system $(ONLY)
 
-unit: programs nextest buf ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
+unit: nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
 	RUNS=$(RUNS) $(NEXTEST) --filterset 'not binary(system)' $(ONLY)
 
 e2e: $(if $(KUBECONFIG),,deps-e2e) programs ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
 	./e2e/run.sh
 
 programs: rocksdb ## build the quick programs, which the tests start, into target/debug
-	$(call room,$(TEST_GIB))
 	$(QUICK_BUILD) $(addprefix --bin ,$(SHIPPED)) --test system
+	@$(note_other_programs)
 
 # With the program whose instructions are counted.
 build: deps ## build the shipped programs, which are optimized, into target/release
@@ -79,6 +79,7 @@ examples: programs example-programs ## run six examples of typical uses of a mes
 TEST_GIB := 16
 test-needs: toolchains
 	$(call room,$(TEST_GIB))
+	@$(note_other_programs)
 	@./.ci/room "$${TMPDIR:-/tmp}" 4 "set TMPDIR to a folder on another disk"
 
 test-tools: MORE_PACKAGES := $(PACKAGES_CLIENTS) skopeo
@@ -131,7 +132,7 @@ processor = $(subst amd64,x86_64,$(subst arm64,aarch64,$1))
 target = $(call processor,$1)-unknown-linux-gnu
 programs = $(if $(filter $1,$(NATIVE)),$(SHIPPED_DIR),$(TARGET_DIR)/$(call target,$1)/release)
 
-dist: $(ARCHES:%=programs-%) deps-clients cargo-about helm ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
+dist: deps-clients cargo-about helm $(ARCHES:%=programs-%) ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
 	./packaging/dist.sh $(DIST) $(foreach arch,$(ARCHES),$(arch)=$(call programs,$(arch)))
 
 # The programs for this machine are those that `make shipped` tests. Those for another processor are cross-compiled.
@@ -152,7 +153,7 @@ helm:
 cosign:
 	@./.ci/tool cosign 3.0.4 $(TOOLS)
 
-image: build cargo-about ## build only the image, for this machine's processor, as the OCI archive weir.tar; needs no container engine
+image: cargo-about build ## build only the image, for this machine's processor, as the OCI archive weir.tar; needs no container engine
 	rm -rf $(TARGET_DIR)/licenses && ./packaging/licenses.sh $(TARGET_DIR)/licenses
 	WEIR_LICENSES=$(TARGET_DIR)/licenses ./packaging/oci.sh weir:$(VERSION) weir.tar $(NATIVE)=$(SHIPPED_DIR)
 	@echo "weir.tar holds weir:$(VERSION); load it with: kind load image-archive weir.tar, or: ctr -n k8s.io images import weir.tar"
@@ -173,8 +174,7 @@ azurite:
 bench: PACKAGES += $(if $(filter all release systems share share-groups kafka-tools kafka-latency rabbitmq-client rocketmq-client,$(WHAT)),default-jdk-headless maven)
 bench: PACKAGES += $(if $(filter all embedded zmq-proxy,$(WHAT)),libzmq3-dev)
 bench: override WEIR_BIN_DIR := $(if $(filter $(QUICK_DIR),$(WEIR_BIN_DIR)),$(SHIPPED_DIR),$(WEIR_BIN_DIR))
-bench: build $(if $(filter all services,$(WHAT)),deps-clients) $(if $(filter all cold-reads,$(WHAT)),weed) ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
-	$(if $(filter all nats services,$(WHAT)),@command -v go > /dev/null || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; })
+bench: $(if $(filter all nats services,$(WHAT)),go) $(if $(filter all services,$(WHAT)),deps-clients) $(if $(filter all cold-reads,$(WHAT)),weed) build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
 	cargo build --release --locked --workspace --bin weir-measure --bin weir-bench-embedded
 	$(SHIPPED_DIR)/weir-measure $(or $(WHAT),--help)
 	$(if $(filter all release,$(WHAT)),WEIR_BLESS=1 $(TEST) --bin weir-measure reference_is_current)
@@ -215,18 +215,23 @@ fmt: ## format the code
 	cargo fmt --all
 
 HAS_NODE := { command -v npm && node --version | grep -E '^v[2-9][0-9]'; } > /dev/null
+HAS_GO := go version 2> /dev/null | grep -qE 'go1\.(2[6-9]|[3-9][0-9])'
+
+go:
+	@$(HAS_GO) || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; }
 
 # Names all that the tests need and Debian's packages do not provide.
 toolchains:
 	@status=0; needs() { echo "please install $$1 first ($$2)"; status=1; }; \
 	command -v cargo > /dev/null || needs Rust https://rustup.rs; \
-	go version 2> /dev/null | grep -qE 'go1\.(2[6-9]|[3-9][0-9])' || needs 'Go 1.26 or newer' https://go.dev; \
+	$(HAS_GO) || needs 'Go 1.26 or newer' https://go.dev; \
 	command -v micromamba > /dev/null || $(HAS_NODE) || needs 'micromamba, or Node 20 or newer with npm' https://mamba.readthedocs.io; \
 	python3 -c 'import tomllib' 2> /dev/null || needs 'Python 3.11 or newer' https://python.org; \
 	exit $$status
 
 # With SINCE=COMMIT, as `make check` sets it, the linters of other languages read only what has changed.
 lint: toolchains deps deps-clients cargo-deny ## check format and licences, and run the linters and type checkers of all languages
+	$(call room,4)
 	@./.ci/tool ruff 0.17.8 $(TOOLS)
 	@./.ci/tool mypy 2.5.0 $(TOOLS) types-grpcio==1.85.0.20261028 types-protobuf==7.37.0.20261223
 	@./.ci/tool actionlint 1.7.12 $(TOOLS)
@@ -247,6 +252,7 @@ if [ -n "$$missing" ]; then \
 endef
 
 room = @./.ci/room $(TARGET_DIR) $1 "set CARGO_TARGET_DIR to a folder on another disk"
+note_other_programs = [ '$(WEIR_BIN_DIR)' = '$(QUICK_DIR)' ] || echo "WEIR_BIN_DIR is set: the tests start the programs in $(WEIR_BIN_DIR)"
 
 deps:
 	@command -v cargo > /dev/null || { echo "please install Rust first (https://rustup.rs)"; exit 1; }
@@ -256,10 +262,12 @@ deps-clients:
 	$(call install,$(PACKAGES_CLIENTS))
 	@$(HAS_NODE) || ./.ci/tool node 22 $(TOOLS)
 
-deps-e2e:
+deps-e2e: go
 	@[ "$$(id -u)" = 0 ] || { echo "a local Kubernetes needs root; or set KUBECONFIG and WEIR_IMAGE"; exit 1; }
 	@type -P micromamba mamba conda | grep -q . || { echo "please install micromamba first (https://mamba.readthedocs.io)"; exit 1; }
 	$(call install,$(PACKAGES_E2E))
 
+# Each command that compiles tests comes through here, so this checks the disk for all of them.
 rocksdb: deps ## compile RocksDB's C++ code for the quick programs into the user's cache, once for each version
+	$(call room,$(TEST_GIB))
 	@./broker/store/rocksdb.sh quick > /dev/null

@@ -12,13 +12,19 @@ use std::ops::Range;
 
 /// Most bytes by which another timestamp lengthens a record, with the field of its length.
 const TIMESTAMP_BYTES_MAX: usize = 10;
+/// Bytes by which another trace context may shorten even the smallest record. W3C's `tracestate`
+/// is that long.
+const TRACE_CONTEXT_BYTES: usize = 512;
+/// Limit of the headers at the end of a record that count as appended by its interceptors.
+const APPENDED_HEADERS_MAX: usize = 32;
 
 /// Headers of a trace context, which a tracing interceptor replaces with that of a new span. They
-/// are those of W3C, Zipkin, Jaeger, OpenTracing, Datadog, SkyWalking and X-Ray. A name that ends
-/// with a hyphen is a prefix.
-const TRACE_HEADERS: [&str; 10] = [
+/// are those of W3C, Zipkin, Jaeger, OpenTracing, Datadog, SkyWalking, X-Ray, Google Cloud, Elastic,
+/// New Relic and Sentry. A name that ends with a hyphen is a prefix.
+const TRACE_HEADERS: [&str; 15] = [
     "traceparent",
     "tracestate",
+    "baggage",
     "b3",
     "x-b3-",
     "uber-trace-id",
@@ -27,17 +33,21 @@ const TRACE_HEADERS: [&str; 10] = [
     "dd-pathway-",
     "sw8",
     "x-amzn-trace-id",
+    "x-cloud-trace-context",
+    "elasticapmtraceparent",
+    "newrelic",
+    "sentry-trace",
 ];
 
 /// Returns true if `sent` has the keys, values and headers of `stored` in the same order. It may
-/// have other timestamps, another trace context and further headers. Returns false if a batch
-/// cannot be opened. It takes no memory beside [`decompression_bytes_max`] of both.
+/// have other timestamps, another trace context, and further headers with the same names. Returns
+/// false if a batch cannot be opened. It takes no memory beside [`decompression_bytes_max`] of both.
 pub fn is_repetition(sent: &Bytes, stored: &Bytes) -> bool {
     let Ok((sent, count)) = open(sent, decompression_bytes_max(sent)) else { return false };
 
     // A small batch must not cause the decompression of a large one. The factor leaves room for a
     // longer trace context.
-    let matching_bytes_max = 2 * sent.len() + count * TIMESTAMP_BYTES_MAX;
+    let matching_bytes_max = 2 * sent.len() + count * (TIMESTAMP_BYTES_MAX + TRACE_CONTEXT_BYTES);
     let bytes_max = decompression_bytes_max(stored).min(matching_bytes_max);
     let Ok((stored, stored_count)) = open(stored, bytes_max) else { return false };
 
@@ -61,14 +71,25 @@ fn records(records: &[u8]) -> impl Iterator<Item = EncodedRecord<'_>> {
 
 impl EncodedRecord<'_> {
     fn repeats(&self, stored: &Self) -> bool {
-        let mut sent_headers = self.fields.headers(self.records);
-        let stored_headers = stored.fields.headers(stored.records);
-        let mut required = stored_headers.filter(|(name, _)| !is_trace_header(name));
-
         self.fields.offset_delta == stored.fields.offset_delta
             && self.bytes(&self.fields.key) == stored.bytes(&stored.fields.key)
             && self.bytes(&self.fields.value) == stored.bytes(&stored.fields.value)
-            && required.all(|header| sent_headers.any(|sent| sent == header))
+            && self.repeats_headers(stored)
+    }
+
+    /// An interceptor has also run for the stored attempt, so it appends no header with a new name.
+    fn repeats_headers(&self, stored: &Self) -> bool {
+        let skipped = stored.compared_headers().count().saturating_sub(APPENDED_HEADERS_MAX);
+        let appended = stored.compared_headers().skip(skipped).map(|(name, _)| name);
+        let appended_names = Vec::from_iter(appended);
+
+        let mut missing = stored.compared_headers().peekable();
+        let mut gained = self.compared_headers().filter(|sent| missing.next_if_eq(sent).is_none());
+        gained.all(|(name, _)| appended_names.contains(&name)) && missing.peek().is_none()
+    }
+
+    fn compared_headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.fields.headers(self.records).filter(|(name, _)| !is_trace_header(name))
     }
 
     fn bytes(&self, field: &Option<Range<usize>>) -> Option<&[u8]> {
@@ -133,21 +154,46 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_may_gain_headers() {
+    fn a_repetition_may_gain_headers_with_the_same_names() {
         let (app, id) = (("app", "billing"), ("id", "7"));
         let long = "x".repeat(10_000);
 
-        assert!(repeats_with_headers(&[app], &[]));
         assert!(repeats_with_headers(&[id, app, app], &[id, app]));
         assert!(repeats_with_headers(&[app, app, id], &[app, id]));
-        assert!(repeats_with_headers(&[id, ("stack", &long)], &[id]));
+        assert!(repeats_with_headers(&[id, ("id", &long)], &[id]));
+    }
+
+    #[test]
+    fn a_record_with_a_header_of_a_new_name_is_no_repetition() {
+        let (id, status) = (("id", "7"), ("status", "cancelled"));
+
+        assert!(!repeats_with_headers(&[status], &[]));
+        assert!(!repeats_with_headers(&[id, status], &[id]));
+        assert!(!repeats_with_headers(&[status, id], &[id]));
+    }
+
+    #[test]
+    fn only_the_last_headers_count_as_appended() {
+        let (app, id) = (("app", "billing"), ("id", "7"));
+        let stored = [&[id][..], &[app; APPENDED_HEADERS_MAX]].concat();
+
+        assert!(repeats_with_headers(&[&stored[..], &[app]].concat(), &stored));
+        assert!(!repeats_with_headers(&[&stored[..], &[id]].concat(), &stored));
+    }
+
+    #[test]
+    fn a_trace_context_may_be_most_of_a_record() {
+        let state = "x".repeat(TRACE_CONTEXT_BYTES);
+
+        assert!(repeats_with_headers(&[], &[("tracestate", &state)]));
+        assert!(repeats_with_headers(&[("tracestate", &state)], &[]));
     }
 
     #[test]
     fn a_repetition_may_have_another_trace_context() {
         let id = ("id", "7");
 
-        for name in ["traceparent", "X-B3-SpanId", "x-datadog-parent-id"] {
+        for name in ["traceparent", "baggage", "X-B3-SpanId", "x-datadog-parent-id"] {
             let stored = [(name, "18446744073709551615"), id];
             assert!(repeats_with_headers(&[id, (name, "1")], &stored), "{name}");
             assert!(!repeats_with_headers(&[("id", "8"), (name, "1")], &stored), "{name}");

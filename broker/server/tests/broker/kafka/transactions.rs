@@ -339,22 +339,24 @@ async fn a_repeated_batch_may_have_other_timestamps_but_no_other_values() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_batch_may_gain_headers_but_not_lose_them() {
+async fn a_repeated_batch_may_gain_headers_but_no_new_names_and_lose_none() {
     let broker = single().await;
     let mut reader = with_topic(&broker, 1).await;
     let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
     assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
 
     let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence: 0 };
-    let mut produce = async |header_count| {
-        let headers = vec![("app".to_owned(), Some("billing".into())); header_count];
+    let mut produce = async |names: &[&str]| {
+        let header = |name: &&str| ((*name).to_owned(), Some("billing".into()));
+        let headers = names.iter().map(header).collect();
         let record = Record { headers, timestamp_ms: 10, ..Default::default() };
         let batch = weir_records::encode(&[record], Compression::None, Some(stamp)).unwrap();
         producer.produce_once(&batch).await.error_code
     };
-    assert_eq!(produce(1).await, Code::NONE);
-    assert_eq!(produce(0).await, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
-    assert_eq!(produce(2).await, Code::NONE);
+    assert_eq!(produce(&["app"]).await, Code::NONE);
+    assert_eq!(produce(&[]).await, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!(produce(&["app", "status"]).await, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!(produce(&["app", "app"]).await, Code::NONE);
 
     assert_eq!(producer.end(true).await, Code::NONE);
     assert_eq!(reader.committed(0).await, [10]);

@@ -79,6 +79,12 @@ fn check(serve: &Serve) -> anyhow::Result<()> {
     if !serve.secure && args::token_lifetime(TOKEN_LIFETIME) != Ok(serve.token_lifetime) {
         warning("weir: --token-lifetime has no effect without --secure");
     }
+    if std::env::var_os("WEIR_ACCEPT_DATA_LOSS").is_some() {
+        warning(
+            "weir: WEIR_ACCEPT_DATA_LOSS has no effect on `weir serve`; export the remaining \
+             folders with `weir-broker export`, and restore them into a new cluster",
+        );
+    }
     Ok(())
 }
 

@@ -259,6 +259,21 @@ async fn a_topic_is_restored_beside_the_live_one_whose_readers_stay_as_they_are(
     assert_eq!(backlog(&client, "s", &["t"]).await, 4);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queue_that_is_restored_beside_the_live_one_says_how_its_messages_are_read() {
+    let (cluster, client) = source().await;
+    good(&cluster, &["topic", "create", "jobs", "--partitions=1", "--until-acknowledged"], "");
+    good(&cluster, &["publish", "jobs"], "0\n1\n");
+    let backup = file(&cluster, "full");
+    good(&cluster, &["backup", &backup], "");
+
+    let said = notes(&cluster, &["restore", &backup, "--topic", "jobs", "--as", "old"]);
+    assert!(said.contains("--start earliest"), "{said}");
+
+    good(&cluster, &["subscription", "create", "old", "--topic", "old", "--start", "earliest"], "");
+    assert_eq!(pull_at_least(&client, "old", 2).await, [0, 1]);
+}
+
 /// Holds back the end of a topic until the result is dropped.
 async fn open_transaction(
     cluster: &Cluster,

@@ -79,11 +79,12 @@ fn serve_creates_a_private_folder_and_names_the_flags_and_fields_that_have_no_ef
     .unwrap();
     let flags = "--data weir-data --token-lifetime 2h --manifests . --settings settings";
     let log = folder.path().join("log");
-    let _serve = Cluster::builder().current_dir(&folder).args(flags.split(' ')).log(&log).start();
+    let serve = Cluster::builder().current_dir(&folder).env("WEIR_ACCEPT_DATA_LOSS", "outage-1");
+    let _serve = serve.args(flags.split(' ')).log(&log).start();
     let log = eventually_blocking("the manifests are read", || {
         std::fs::read_to_string(&log).ok().filter(|log| log.contains("spec.password"))
     });
-    for unused in ["--token-lifetime", "push.allowed", "spec.password"] {
+    for unused in ["--token-lifetime", "push.allowed", "spec.password", "WEIR_ACCEPT_DATA_LOSS"] {
         assert!(log.lines().any(|l| l.contains(unused) && l.contains("no effect")), "{log}");
     }
     let data = folder.path().join("weir-data").metadata().unwrap();

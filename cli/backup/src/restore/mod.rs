@@ -99,10 +99,10 @@ fn restore_from<'a>(
         let unmatched = |idle| anyhow!("the backup has no topic {idle}; see `weir backup inspect`");
         let mut paused = Paused::of(&catalog);
         catalog.select(&wanted).map_err(unmatched)?;
-        if let Some(name) = &options.new_name
-            && let Some(text) = rename::rename(&mut catalog, client.full_name(name))?
-        {
-            observer.note(text);
+        if let Some(name) = &options.new_name {
+            for text in rename::rename(&mut catalog, client.full_name(name))? {
+                observer.note(text);
+            }
         }
         ensure!(
             !catalog.needs_queues() || client.cluster().metadata.feature_level >= levels::QUEUES,

@@ -6,11 +6,17 @@ use std::collections::BTreeSet;
 use weir_admin::words::listed;
 
 /// Renames the only topic. Its readers and bindings belong to the live topic, so they are removed.
-/// Returns a note that names them.
-pub(super) fn rename(catalog: &mut Catalog, name: String) -> anyhow::Result<Option<String>> {
+/// Returns the notes for the user.
+pub(super) fn rename(catalog: &mut Catalog, name: String) -> anyhow::Result<Vec<String>> {
     let [topic] = &mut catalog.topics[..] else {
         bail!("--as renames one topic, and --topic selects {}; name one", catalog.topics.len());
     };
+    let advice = topic.spec.until_acknowledged.then(|| {
+        format!(
+            "{name} removes what all its subscriptions have passed; create the first one with \
+             --start earliest, or the restored messages are removed unread"
+        )
+    });
     topic.name = name;
 
     let mut removed = BTreeSet::new();
@@ -21,5 +27,7 @@ pub(super) fn rename(catalog: &mut Catalog, name: String) -> anyhow::Result<Opti
     catalog.queue_policies.clear();
 
     let removed = Vec::from_iter(removed);
-    Ok((!removed.is_empty()).then(|| format!("--as does not restore: {}", listed(&removed))))
+    let omission =
+        (!removed.is_empty()).then(|| format!("--as does not restore: {}", listed(&removed)));
+    Ok(omission.into_iter().chain(advice).collect())
 }

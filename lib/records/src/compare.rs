@@ -15,12 +15,14 @@ const TIMESTAMP_BYTES_MAX: usize = 10;
 /// Bytes by which another trace context may shorten even the smallest record. W3C's `tracestate`
 /// is that long.
 const TRACE_CONTEXT_BYTES: usize = 512;
-/// Limit of the headers at the end of a record that count as appended by its interceptors.
+/// Limit of that allowance in one batch.
+const TRACE_CONTEXTS_BYTES_MAX: usize = 1 << 20;
+/// Most trailing headers of a record that count as appended by interceptors.
 const APPENDED_HEADERS_MAX: usize = 32;
 
 /// Headers of a trace context, which a tracing interceptor replaces with that of a new span. They
-/// are those of W3C, Zipkin, Jaeger, OpenTracing, Datadog, SkyWalking, X-Ray, Google Cloud, Elastic,
-/// New Relic and Sentry. A name that ends with a hyphen is a prefix.
+/// are those of W3C, Zipkin, Jaeger, OpenTracing, Datadog, SkyWalking, X-Ray, Google Cloud,
+/// Elastic, New Relic and Sentry. A name that ends with a hyphen is a prefix.
 const TRACE_HEADERS: [&str; 15] = [
     "traceparent",
     "tracestate",
@@ -41,13 +43,15 @@ const TRACE_HEADERS: [&str; 15] = [
 
 /// Returns true if `sent` has the keys, values and headers of `stored` in the same order. It may
 /// have other timestamps, another trace context, and further headers with the same names. Returns
-/// false if a batch cannot be opened. It takes no memory beside [`decompression_bytes_max`] of both.
+/// false if a batch cannot be opened. Its memory is [`decompression_bytes_max`] of both, and a
+/// short list of names.
 pub fn is_repetition(sent: &Bytes, stored: &Bytes) -> bool {
     let Ok((sent, count)) = open(sent, decompression_bytes_max(sent)) else { return false };
 
-    // A small batch must not cause the decompression of a large one. The factor leaves room for a
-    // longer trace context.
-    let matching_bytes_max = 2 * sent.len() + count * (TIMESTAMP_BYTES_MAX + TRACE_CONTEXT_BYTES);
+    // A small batch must not cause the decompression of a large one. The factor and the allowance
+    // leave room for a longer trace context.
+    let allowance = (count * TRACE_CONTEXT_BYTES).min(TRACE_CONTEXTS_BYTES_MAX);
+    let matching_bytes_max = 2 * sent.len() + count * TIMESTAMP_BYTES_MAX + allowance;
     let bytes_max = decompression_bytes_max(stored).min(matching_bytes_max);
     let Ok((stored, stored_count)) = open(stored, bytes_max) else { return false };
 

@@ -50,10 +50,10 @@ test: test-needs ## run all tests that need no Kubernetes, with one summary at t
 check: test-needs ## lint and test what the changes since BASE (main) can affect
 	@RUNS=100 ./tests/stages.py check $(or $(BASE),main)
 
-system: nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
+system: deps nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
 	$(NEXTEST) --test system $(ONLY)
 
-unit: nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
+unit: deps nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
 	RUNS=$(RUNS) $(NEXTEST) --filterset 'not binary(system)' $(ONLY)
 
 e2e: $(if $(KUBECONFIG),,deps-e2e) programs ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
@@ -132,7 +132,7 @@ processor = $(subst amd64,x86_64,$(subst arm64,aarch64,$1))
 target = $(call processor,$1)-unknown-linux-gnu
 programs = $(if $(filter $1,$(NATIVE)),$(SHIPPED_DIR),$(TARGET_DIR)/$(call target,$1)/release)
 
-dist: deps-clients cargo-about helm $(ARCHES:%=programs-%) ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
+dist: deps deps-clients cargo-about helm $(ARCHES:%=programs-%) ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
 	./packaging/dist.sh $(DIST) $(foreach arch,$(ARCHES),$(arch)=$(call programs,$(arch)))
 
 # The programs for this machine are those that `make shipped` tests. Those for another processor are cross-compiled.
@@ -153,7 +153,7 @@ helm:
 cosign:
 	@./.ci/tool cosign 3.0.4 $(TOOLS)
 
-image: cargo-about build ## build only the image, for this machine's processor, as the OCI archive weir.tar; needs no container engine
+image: deps cargo-about build ## build only the image, for this machine's processor, as the OCI archive weir.tar; needs no container engine
 	rm -rf $(TARGET_DIR)/licenses && ./packaging/licenses.sh $(TARGET_DIR)/licenses
 	WEIR_LICENSES=$(TARGET_DIR)/licenses ./packaging/oci.sh weir:$(VERSION) weir.tar $(NATIVE)=$(SHIPPED_DIR)
 	@echo "weir.tar holds weir:$(VERSION); load it with: kind load image-archive weir.tar, or: ctr -n k8s.io images import weir.tar"
@@ -201,7 +201,7 @@ check-generated: rocksdb
 proto: ## write only the gRPC code; this works while other crates do not compile
 	WEIR_BLESS=1 cargo test --locked -p weir-proto --test generated
 
-instructions: build ## record the instruction counts of the hot paths in bench/instructions.txt
+instructions: rocksdb build ## record the instruction counts of the hot paths in bench/instructions.txt
 	WEIR_BLESS=1 WEIR_BIN_DIR=$(SHIPPED_DIR) $(TEST) --test instructions -- --ignored
 
 chart: rocksdb ## record the rendered chart; needs Helm, installed or built by `make e2e`
@@ -267,7 +267,7 @@ deps-e2e: go
 	@type -P micromamba mamba conda | grep -q . || { echo "please install micromamba first (https://mamba.readthedocs.io)"; exit 1; }
 	$(call install,$(PACKAGES_E2E))
 
-# Each command that compiles tests comes through here, so this checks the disk for all of them.
+# The tests are compiled after this, so it checks the disk for them.
 rocksdb: deps ## compile RocksDB's C++ code for the quick programs into the user's cache, once for each version
 	$(call room,$(TEST_GIB))
 	@./broker/store/rocksdb.sh quick > /dev/null

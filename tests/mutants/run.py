@@ -150,7 +150,8 @@ def main() -> bool:
 
     labels = re.compile(os.environ.get("ONLY", ""))
     files = re.compile(os.environ.get("FILES", ""))
-    selected = [each for each in mutations if labels.search(each.label) and any(map(files.search, each.files))]
+    labelled = [mutation for mutation in mutations if labels.search(mutation.label)]
+    selected = [mutation for mutation in labelled if any(map(files.search, mutation.files))]
     if not selected:
         sys.exit("ONLY and FILES select no mutation")
 

@@ -13,8 +13,8 @@ pub(super) fn rename(catalog: &mut Catalog, name: String) -> anyhow::Result<Vec<
     };
     let advice = topic.spec.until_acknowledged.then(|| {
         format!(
-            "{name} removes what all its subscriptions have passed; create the first one with \
-             --start earliest, or the restored messages are removed unread"
+            "{name} is a queue; create its first subscription with --start earliest, or the \
+             restored messages are removed unread"
         )
     });
     topic.name = name;

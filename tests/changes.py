@@ -12,7 +12,7 @@ ROOT = Path(__file__).resolve().parent.parent
 # A change to one of these can affect every test.
 EVERYTHING = (
     *("Cargo.toml", "Cargo.lock", "rust-toolchain.toml", ".cargo", ".config"),
-    *("Makefile", "tests/stages.py", "tests/stages.toml"),
+    *("Makefile", "tests/running.py", "tests/stages.py", "tests/stages.toml"),
 )
 # The crates of the programs. Cargo does not know which tests start them.
 PROGRAMS = {"weir-cli", "weir-broker", "weir-operator"}

@@ -22,6 +22,7 @@ from changes import (
     load_crates,
     reach_of,
 )
+from running import interrupt_at_signals, read_record
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 LOGS = TARGET / "test-logs"
@@ -206,6 +207,8 @@ def summary(stages: list[Stage], runs: list[Run], seconds: float) -> str:
     lines += ["", "Summary", *(run.row() for run in runs)]
     names = [name for run in failed for name in failed_tests(run.log())]
     lines += [f"failed: {name}" for name in names[:NAMED_FAILURES_MAX]]
+    if len(names) > NAMED_FAILURES_MAX:
+        lines.append(f"failed: {len(names) - NAMED_FAILURES_MAX} more tests")
 
     if not failed:
         lines.append(f"All stages passed, in {clock(seconds)}.")
@@ -229,7 +232,7 @@ def run_all(stages: list[Stage]) -> list[Run]:
 
 def test() -> list[Run]:
     stages = load()
-    measured = json.loads(DURATIONS.read_text()) if DURATIONS.exists() else {}
+    measured = read_record(DURATIONS)
     print(announce(stages, measured), flush=True)
     if os.environ.get("NEXTEST_PROFILE") == "unprivileged":
         print("The tests that need root are skipped.", flush=True)
@@ -261,8 +264,7 @@ def main() -> None:
     verbs.add_parser("check").add_argument("base")
     arguments = parser.parse_args()
 
-    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
-        signal.signal(number, signal.default_int_handler)
+    interrupt_at_signals()
     try:
         runs = test() if arguments.verb == "test" else check(arguments.base)
     except KeyboardInterrupt:

@@ -5,6 +5,7 @@ import argparse
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import time
@@ -13,6 +14,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from changes import ROOT, changed_files, git, is_below
+from running import interrupt_at_signals, read_record
 
 RESULTS = Path(os.environ.get("WEIR_CACHE", Path.home() / ".cache/weir")) / "suites"
 PAGE = ROOT / "docs/internals/testing.md"
@@ -24,6 +26,7 @@ PRELUDE = """
 cargo_test() { cargo test --locked --workspace "$@"; }
 nextest() { cargo nextest run --locked --workspace "$@"; }
 ignored_system_tests() { cargo_test --test system -- --ignored --nocapture --test-threads 1 "$@"; }
+require_match() { ignored_system_tests --list "$@" | grep ': test$' > /dev/null || { echo "no test matches $*"; false; }; }
 """
 # A run with one of these variables is not the whole suite as planned, so its result is not kept.
 VARIATIONS = (
@@ -94,9 +97,8 @@ def load() -> list[Suite]:
     table = tomllib.loads((ROOT / "tests/suites.toml").read_text())
     suites = [Suite(name, **fields) for name, fields in table.items()]
     for suite in suites:
-        file = RESULTS / f"{suite.name}.json"
-        if file.exists():
-            suite.last = Result(**json.loads(file.read_text()))
+        if record := read_record(RESULTS / f"{suite.name}.json"):
+            suite.last = Result(**record)
     return suites
 
 
@@ -152,22 +154,35 @@ def best_fitting(suites: list[Suite], changed: list[str], minutes: float) -> tup
     return list(selected.values()), [suite for suite in protecting if selected.get(suite.name) is not suite]
 
 
+def passes(command: list[str], variables: dict[str, str]) -> bool:
+    """Runs a command. An interruption ends all its processes."""
+    process = subprocess.Popen(command, cwd=ROOT, env=variables, stdin=subprocess.DEVNULL, process_group=0)
+    try:
+        return process.wait() == 0
+    except KeyboardInterrupt:
+        os.killpg(process.pid, signal.SIGTERM)
+        process.wait()
+        sys.exit("interrupted")
+
+
 def run(suite: Suite) -> Result:
     print(f"suite {suite.title()}: {suite.subject}", flush=True)
     commit = git("rev-parse", "--short", "HEAD")[0]
     packages = "MORE_PACKAGES=" + " ".join(suite.packages)
     needs = sorted(suite.needs, key=lambda target: target in COMPILING)
     prepare = ["make", "--no-print-directory", "deps", *needs, packages]
-    is_prepared = subprocess.call(prepare, cwd=ROOT) == 0
+    is_prepared = passes(prepare, dict(os.environ))
 
     variables = os.environ | suite.variables
     has_other_programs = variables.get("WEIR_BIN_DIR") != variables.get("QUICK_DIR")
-    if "build" in suite.needs and not has_other_programs:
+    if has_other_programs:
+        print(f"WEIR_BIN_DIR is set: the suite starts the programs in {variables['WEIR_BIN_DIR']}", flush=True)
+    elif "build" in suite.needs:
         variables["WEIR_BIN_DIR"] = os.environ["SHIPPED_DIR"]
 
     begun = time.monotonic()
     command = ["bash", "-euo", "pipefail", "-c", PRELUDE + suite.command]
-    passed = is_prepared and subprocess.call(command, cwd=ROOT, env=variables) == 0
+    passed = is_prepared and passes(command, variables)
     result = Result(time.time(), (time.monotonic() - begun) / 60, passed, commit)
 
     if not has_other_programs and not any(map(variables.get, VARIATIONS)):
@@ -226,6 +241,7 @@ def main() -> None:
     verbs.add_parser("long").add_argument("minutes", type=float)
     arguments = parser.parse_args()
 
+    interrupt_at_signals()
     is_root = os.geteuid() == 0
     match arguments.verb:
         case "list":

@@ -8,6 +8,7 @@ from pathlib import Path
 from unittest import mock
 
 import stages
+from running import read_record
 from stages import Stage, counts, expected_minutes, failed_tests, progress
 
 NEXTEST = """
@@ -55,6 +56,16 @@ class Lanes(unittest.TestCase):
         table = [Stage(name, "", lane, 120) for name, lane in zip("abcd", ["first", "waiting", "waiting", "computing"])]
         self.assertEqual(expected_minutes(table, {}), 6)
         self.assertEqual(expected_minutes(table, {"d": 600}), 12)
+
+
+class Records(unittest.TestCase):
+    def test_a_missing_or_cut_record_is_empty(self):
+        with tempfile.TemporaryDirectory() as folder:
+            file = Path(folder, "durations.json")
+            self.assertEqual(read_record(file), {})
+            for text, record in [("", {}), ('{"a": 1', {}), ('{"a": 1}', {"a": 1})]:
+                file.write_text(text)
+                self.assertEqual(read_record(file), record)
 
 
 class Logs(unittest.TestCase):

@@ -15,7 +15,10 @@ TEST := cargo test --locked --workspace
 NEXTEST := cargo nextest run --locked --workspace
 SHIPPED := weir weir-broker weir-operator
 EXAMPLES := $(basename $(notdir $(wildcard examples/stories/src/bin/*.rs))) driver-rust
-TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
+TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),$(CARGO_BUILD_TARGET_DIR),target))
+# This overrides Cargo's configuration, so that it builds into the folder from which the programs are started and shipped.
+override CARGO_TARGET_DIR := $(TARGET_DIR)
+export CARGO_TARGET_DIR
 export QUICK_DIR := $(TARGET_DIR)/debug
 export SHIPPED_DIR := $(TARGET_DIR)/release
 # Folder in which tests and scripts find the programs.
@@ -50,13 +53,13 @@ test: test-needs ## run all tests that need no Kubernetes, with one summary at t
 check: test-needs ## lint and test what the changes since BASE (main) can affect
 	@RUNS=100 ./tests/stages.py check $(or $(BASE),main)
 
-system: deps nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
+system: deps test-room nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
 	$(NEXTEST) --test system $(ONLY)
 
-unit: deps nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
+unit: deps test-room nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
 	RUNS=$(RUNS) $(NEXTEST) --filterset 'not binary(system)' $(ONLY)
 
-e2e: $(if $(KUBECONFIG),,deps-e2e) programs ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
+e2e: $(if $(KUBECONFIG),image-named,deps-e2e) programs ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
 	./e2e/run.sh
 
 programs: rocksdb ## build the quick programs, which the tests start, into target/debug
@@ -77,8 +80,10 @@ examples: programs example-programs ## run six examples of typical uses of a mes
 
 # What tests/stages.py needs before it starts, and its first two stages.
 TEST_GIB := 16
-test-needs: toolchains
+test-room:
 	$(call room,$(TEST_GIB))
+
+test-needs: toolchains test-room
 	@$(note_other_programs)
 	@./.ci/room "$${TMPDIR:-/tmp}" 4 "set TMPDIR to a folder on another disk"
 
@@ -130,15 +135,20 @@ ARCHES ?= amd64 arm64
 NATIVE = $(shell dpkg --print-architecture)
 processor = $(subst amd64,x86_64,$(subst arm64,aarch64,$1))
 target = $(call processor,$1)-unknown-linux-gnu
+cross_tools = g++-$(subst _,-,$(call processor,$1))-linux-gnu qemu-user-static
 programs = $(if $(filter $1,$(NATIVE)),$(SHIPPED_DIR),$(TARGET_DIR)/$(call target,$1)/release)
 
-dist: deps deps-clients cargo-about helm $(ARCHES:%=programs-%) ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
+dist: dist-needs cargo-about helm $(ARCHES:%=programs-%) ## write a release into DIST (dist): programs, image, chart and clients; ARCHES='amd64 arm64' selects
 	./packaging/dist.sh $(DIST) $(foreach arch,$(ARCHES),$(arch)=$(call programs,$(arch)))
+
+dist-needs: deps deps-clients
+	./packaging/dist.sh $(DIST)
+	$(call install,$(foreach arch,$(filter-out $(NATIVE),$(ARCHES)),$(call cross_tools,$(arch))))
 
 # The programs for this machine are those that `make shipped` tests. Those for another processor are cross-compiled.
 programs-$(NATIVE): build
 $(filter-out programs-$(NATIVE),programs-amd64 programs-arm64): programs-%: deps
-	$(call install,g++-$(subst _,-,$(call processor,$*))-linux-gnu qemu-user-static)
+	$(call install,$(call cross_tools,$*))
 	./packaging/packages.sh $* > /dev/null # before the long build: apt may offer no packages for that processor
 	rustup target add $(call target,$*)
 	cargo build --release --locked --workspace $(addprefix --bin ,$(SHIPPED)) --target $(call target,$*) \
@@ -230,8 +240,9 @@ toolchains:
 	exit $$status
 
 # With SINCE=COMMIT, as `make check` sets it, the linters of other languages read only what has changed.
-lint: toolchains deps deps-clients cargo-deny ## check format and licences, and run the linters and type checkers of all languages
+lint: toolchains deps deps-clients ## check format and licences, and run the linters and type checkers of all languages
 	$(call room,4)
+	@$(MAKE) --no-print-directory cargo-deny
 	@./.ci/tool ruff 0.17.8 $(TOOLS)
 	@./.ci/tool mypy 2.5.0 $(TOOLS) types-grpcio==1.85.0.20261028 types-protobuf==7.37.0.20261223
 	@./.ci/tool actionlint 1.7.12 $(TOOLS)
@@ -262,12 +273,13 @@ deps-clients:
 	$(call install,$(PACKAGES_CLIENTS))
 	@$(HAS_NODE) || ./.ci/tool node 22 $(TOOLS)
 
+image-named:
+	@: "$${WEIR_IMAGE:?set it to the image to test, NAME:TAG, as your nodes know it}"
+
 deps-e2e: go
 	@[ "$$(id -u)" = 0 ] || { echo "a local Kubernetes needs root; or set KUBECONFIG and WEIR_IMAGE"; exit 1; }
 	@type -P micromamba mamba conda | grep -q . || { echo "please install micromamba first (https://mamba.readthedocs.io)"; exit 1; }
 	$(call install,$(PACKAGES_E2E))
 
-# The tests are compiled after this, so it checks the disk for them.
-rocksdb: deps ## compile RocksDB's C++ code for the quick programs into the user's cache, once for each version
-	$(call room,$(TEST_GIB))
+rocksdb: deps test-room ## compile RocksDB's C++ code for the quick programs into the user's cache, once for each version
 	@./broker/store/rocksdb.sh quick > /dev/null

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Writes the files of a release into the folder OUT, from programs that are already built. Needs cargo-about and Helm.
 #   packaging/dist.sh OUT ARCH=BIN…
+# With only OUT, it checks that folder and the versions, and writes nothing.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd) repository=$(dirname "$here")
-out=${1:?OUT} builds=("${2:?ARCH=BIN}" "${@:3}")
+out=${1:?OUT} builds=("${@:2}")
 fail() { echo "dist.sh: $*" >&2; exit 1; }
 if [ -n "$(ls -A "$out" 2> /dev/null)" ] && ! { [ -f "$out/SHA256SUMS" ] && [ -f "$out/push.sh" ]; }; then
   fail "$out has other files than a release, and would be replaced; name another folder"
@@ -12,6 +13,8 @@ version=$(sed -n 's/^version = "\(.*\)"/\1/p' "$repository/Cargo.toml") name=wei
 for field in version appVersion; do
   grep -qxE "$field: \"?$version\"?" "$repository/charts/weir/Chart.yaml" || fail "set $field to $version in charts/weir/Chart.yaml"
 done
+[ ${#builds[@]} != 0 ] || exit 0
+
 umask 022
 work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
 release=$work/release; mkdir "$release" "$work/roots"

@@ -19,14 +19,18 @@ const TRACE_CONTEXT_BYTES: usize = 512;
 const TRACE_CONTEXTS_BYTES_MAX: usize = 1 << 20;
 /// Most trailing headers of a record that count as appended by interceptors.
 const APPENDED_HEADERS_MAX: usize = 32;
+/// Header with the data that an application passes along with a trace. An interceptor may write it
+/// again, with its members in another order.
+const BAGGAGE: &[u8] = b"baggage";
+/// Most members of baggage that may change their order.
+const BAGGAGE_MEMBERS_MAX: usize = 180;
 
 /// Headers of a trace context, which a tracing interceptor replaces with that of a new span. They
 /// are those of W3C, Zipkin, Jaeger, OpenTracing, Datadog, SkyWalking, X-Ray, Google Cloud,
 /// Elastic, New Relic and Sentry. A name that ends with a hyphen is a prefix.
-const TRACE_HEADERS: [&str; 15] = [
+const TRACE_HEADERS: [&str; 14] = [
     "traceparent",
     "tracestate",
-    "baggage",
     "b3",
     "x-b3-",
     "uber-trace-id",
@@ -43,8 +47,8 @@ const TRACE_HEADERS: [&str; 15] = [
 
 /// Returns true if `sent` has the keys, values and headers of `stored` in the same order. It may
 /// have other timestamps, another trace context, and further headers with the same names. Returns
-/// false if a batch cannot be opened. Its memory is [`decompression_bytes_max`] of both, and a
-/// short list of names.
+/// false if a batch cannot be opened. Its memory is [`decompression_bytes_max`] of both, and
+/// short lists of headers.
 pub fn is_repetition(sent: &Bytes, stored: &Bytes) -> bool {
     let Ok((sent, count)) = open(sent, decompression_bytes_max(sent)) else { return false };
 
@@ -79,6 +83,7 @@ impl EncodedRecord<'_> {
             && self.bytes(&self.fields.key) == stored.bytes(&stored.fields.key)
             && self.bytes(&self.fields.value) == stored.bytes(&stored.fields.value)
             && self.repeats_headers(stored)
+            && self.baggage() == stored.baggage()
     }
 
     /// An interceptor has also run for the stored attempt, so it appends no header with a new name.
@@ -93,7 +98,18 @@ impl EncodedRecord<'_> {
     }
 
     fn compared_headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        self.fields.headers(self.records).filter(|(name, _)| !is_trace_header(name))
+        let headers = self.fields.headers(self.records);
+        headers.filter(|(name, _)| !is_trace_header(name) && *name != BAGGAGE)
+    }
+
+    /// Returns the sorted members of the last header with baggage.
+    fn baggage(&self) -> Option<Vec<&[u8]>> {
+        let headers = self.fields.headers(self.records);
+        let value = headers.filter(|(name, _)| *name == BAGGAGE).last()?.1?;
+
+        let mut members = Vec::from_iter(value.splitn(BAGGAGE_MEMBERS_MAX, |byte| *byte == b','));
+        members.sort_unstable();
+        Some(members)
     }
 
     fn bytes(&self, field: &Option<Range<usize>>) -> Option<&[u8]> {
@@ -186,6 +202,17 @@ mod tests {
     }
 
     #[test]
+    fn baggage_may_move_and_change_its_order_but_not_its_members() {
+        let (id, stored) = (("id", "7"), ("baggage", "tenant=a,user=1"));
+
+        assert!(repeats_with_headers(&[id, ("baggage", "user=1,tenant=a")], &[stored, id]));
+        assert!(repeats_with_headers(&[stored, stored], &[stored]));
+        assert!(!repeats_with_headers(&[("baggage", "tenant=b,user=1")], &[stored]));
+        assert!(!repeats_with_headers(&[id], &[stored, id]));
+        assert!(!repeats_with_headers(&[stored, id], &[id]));
+    }
+
+    #[test]
     fn a_trace_context_may_be_most_of_a_record() {
         let state = "x".repeat(TRACE_CONTEXT_BYTES);
 
@@ -197,7 +224,7 @@ mod tests {
     fn a_repetition_may_have_another_trace_context() {
         let id = ("id", "7");
 
-        for name in ["traceparent", "baggage", "X-B3-SpanId", "x-datadog-parent-id"] {
+        for name in ["traceparent", "X-B3-SpanId", "x-datadog-parent-id"] {
             let stored = [(name, "18446744073709551615"), id];
             assert!(repeats_with_headers(&[id, (name, "1")], &stored), "{name}");
             assert!(!repeats_with_headers(&[("id", "8"), (name, "1")], &stored), "{name}");

@@ -96,8 +96,12 @@ async fn one_message(run: &Run<'_>, spec: v1::SubscriptionSpec) -> String {
 /// Returns the next message, which must have this delivery attempt if the library reveals it.
 async fn attempt(run: &Run<'_>, consumer: &String, wanted: u64) -> Value {
     let message = run.next(&[consumer]).await;
-    assert_eq!(message["attempt"].as_u64().unwrap_or(wanted), wanted, "wrong attempt");
+    assert_attempt(&message, wanted);
     message
+}
+
+fn assert_attempt(message: &Value, wanted: u64) {
+    assert_eq!(message["attempt"].as_u64().unwrap_or(wanted), wanted, "wrong attempt");
 }
 
 async fn dead_letter(run: &Run<'_>) -> Record {
@@ -195,7 +199,18 @@ async fn redelivery_after_the_deadline(run: &Run<'_>) {
     let before_lease = Instant::now();
     run.publish(1).await;
     run.expect_again(&attempt(run, &consumer, 1).await);
-    run.ack(&attempt(run, &consumer, 2).await);
+
+    // An election ends the lease without a failure, so each may repeat the first attempt once.
+    let mut message = run.next(&[&consumer]).await;
+    let mut repeats = 0;
+    while message["attempt"] == 1 && repeats < run.elections().await {
+        repeats += 1;
+        run.expect_again(&message);
+        message = run.next(&[&consumer]).await;
+    }
+
+    assert_attempt(&message, 2);
+    run.ack(&message);
     assert!(before_lease.elapsed() + IDLE >= short_lease(run), "redelivered early");
 }
 

@@ -46,6 +46,8 @@ pub struct PodSeen {
     pub ready: bool,
     /// The pod was created from the newest template of the StatefulSet.
     pub current: bool,
+    /// Time of its creation.
+    pub created: Option<Timestamp>,
     /// The pod is being deleted.
     pub terminating: bool,
     /// End of its grace period, if it is being deleted.
@@ -255,6 +257,7 @@ impl PodSeen {
             ready,
             current: revision.is_none()
                 || pod.labels().get("controller-revision-hash").map(String::as_str) == revision,
+            created: pod.creation_timestamp().map(|time| time.0),
             terminating: pod.metadata.deletion_timestamp.is_some(),
             ends_at: pod.metadata.deletion_timestamp.as_ref().map(|time| time.0),
             is_pending: pod.status.as_ref().is_some_and(|s| s.phase.as_deref() == Some("Pending")),

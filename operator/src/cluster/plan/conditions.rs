@@ -34,6 +34,10 @@ pub(super) fn conditions(
             );
             ConditionUpdate::new("Progressing", false, Reason::RollStuck, text)
         }
+        Roll::Running { left: 0, waits_for } => {
+            let text = format!("all pods are replaced; waiting for {waits_for}");
+            ConditionUpdate::new("Progressing", true, Reason::Rolling, text)
+        }
         Roll::Running { left, waits_for } => ConditionUpdate::new(
             "Progressing",
             true,

@@ -1,16 +1,19 @@
 //! Rolls of large clusters against a model: random placements, moves, outdated statuses, failures,
 //! evictions, and an operator that ends between any two of its writes.
 
+mod mistakes;
+
 use super::{Plan, plan};
 use crate::brokers::ClusterSnapshot;
 use crate::cluster::names::Names;
 use crate::cluster::seen::{ClaimSeen, PodSeen, Seen};
-use crate::reason::Reason;
+use crate::conditions::merge;
+use crate::reason::{Blocked, Reason};
 use k8s_openapi::jiff::Timestamp;
 use proptest::prelude::*;
 use proptest::sample::subsequence;
 use std::collections::{BTreeSet, HashMap};
-use weir_crds::StreamCluster;
+use weir_crds::{StreamCluster, StreamClusterStatus};
 use weir_proto::{levels, v1};
 
 /// Brokers are named by their ordinals here. Their ids are one higher.
@@ -30,6 +33,20 @@ struct Group {
     behind: Option<usize>,
 }
 
+/// What is wrong with a template.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Flaw {
+    /// Its brokers run, and never become ready.
+    NeverReady,
+    /// No node has its image, or room for its pods.
+    CannotStart,
+    /// Its pods wait for a volume, and their status names no fault.
+    LacksVolume,
+    Crashes,
+    /// A quota keeps its pods from being created.
+    Refused,
+}
+
 struct Model {
     cluster: StreamCluster,
     seen: Seen,
@@ -39,9 +56,11 @@ struct Model {
     down: BTreeSet<usize>,
     /// Brokers that do not start again.
     dead: BTreeSet<usize>,
-    is_image_bad: bool,
-    /// For each broker, whether its pod was created with a bad image.
-    has_bad_image: Vec<bool>,
+    flaw: Option<Flaw>,
+    /// For each broker, the flaw of the template from which its pod was created.
+    flaws: Vec<Option<Flaw>>,
+    /// Without a majority the operator gets no response, instead of an outdated one.
+    follows_majority: bool,
     zones: usize,
     level: u32,
     seconds: i64,
@@ -77,8 +96,9 @@ impl Model {
             statuses: HashMap::new(),
             down: BTreeSet::new(),
             dead: BTreeSet::new(),
-            is_image_bad: false,
-            has_bad_image: vec![false; brokers],
+            flaw: None,
+            flaws: vec![None; brokers],
+            follows_majority: false,
             zones,
             level: levels::SAFEGUARDS,
             seconds: 0,
@@ -97,6 +117,30 @@ impl Model {
 
     fn change_template(&mut self) {
         self.seen.pods.iter_mut().for_each(|pod| pod.current = false);
+        for broker in 0..self.flaws.len() {
+            if self.flaws[broker] == Some(Flaw::Refused) {
+                self.create_pod(broker);
+            }
+        }
+    }
+
+    fn create_pod(&mut self, broker: usize) {
+        self.set_ready(broker, false);
+        self.flaws[broker] = self.flaw;
+
+        let now = self.now();
+        let pod = &mut self.seen.pods[broker];
+        pod.current = true;
+        pod.created = Some(now);
+        pod.node = None;
+        pod.is_pending = true;
+        pod.fault = None;
+    }
+
+    /// Returns true if a majority of the metadata's voters runs. Otherwise no broker responds.
+    fn has_majority(&self) -> bool {
+        let voters = &self.groups[0].voters;
+        2 * voters.iter().filter(|at| !self.down.contains(at)).count() > voters.len()
     }
 
     fn outdated(&self) -> Vec<usize> {
@@ -159,8 +203,12 @@ impl Model {
         let answered = ids(&running).into_iter().collect();
         let statuses = self.statuses.clone();
         let snapshot = ClusterSnapshot { metadata, statuses, answered, ..Default::default() };
-        self.seen.snapshot = Some(snapshot.into());
-        plan(&self.cluster, &names(), &self.seen, self.now())
+        let mut seen = self.seen.clone();
+        seen.snapshot = (!self.follows_majority || self.has_majority()).then(|| snapshot.into());
+
+        let mut flaws = self.flaws.iter();
+        seen.pods.retain(|_| flaws.next() != Some(&Some(Flaw::Refused)));
+        plan(&self.cluster, &names(), &seen, self.now())
     }
 
     fn set_ready(&mut self, broker: usize, ready: bool) {
@@ -174,11 +222,9 @@ impl Model {
     /// Deletes a pod, and checks what that leaves. Returns its broker if that was running.
     fn delete(&mut self, name: &str) -> Option<usize> {
         let broker = names().ordinal(name).unwrap() as usize;
-        self.set_ready(broker, false);
-        self.seen.pods[broker].current = true;
-        self.seen.pods[broker].node = None;
-        self.has_bad_image[broker] = self.is_image_bad;
-        if !self.down.insert(broker) {
+        let is_stopped = self.follows_majority && !self.has_majority();
+        self.create_pod(broker);
+        if !self.down.insert(broker) || is_stopped {
             return None;
         }
 
@@ -211,12 +257,23 @@ impl Model {
             self.waves.push(wave);
         }
         if deletions > plan.replace.len() {
-            self.cluster.status = Some(plan.status);
+            let conditions = merge(&plan.status.conditions, plan.conditions, None, self.now());
+            self.cluster.status = Some(StreamClusterStatus { conditions, ..plan.status });
         }
     }
 
     fn start(&mut self, broker: usize) {
-        let fails = self.dead.contains(&broker) || self.has_bad_image[broker];
+        let flaw = self.flaws[broker];
+        let reason = match flaw {
+            Some(Flaw::CannotStart) => Some(Reason::ImagePullFailed),
+            Some(Flaw::Crashes) => Some(Reason::Crashed),
+            _ => None,
+        };
+        let pod = &mut self.seen.pods[broker];
+        pod.is_pending = matches!(flaw, Some(Flaw::CannotStart | Flaw::LacksVolume));
+        pod.fault = reason.map(|reason| Blocked { reason, message: String::new() });
+
+        let fails = self.dead.contains(&broker) || flaw.is_some();
         if !fails && self.down.remove(&broker) {
             self.set_ready(broker, true);
         }
@@ -391,14 +448,14 @@ fn bad_images_stop_one_serving_pod_in_all_and_a_good_image_repairs_it() {
             model.kill(broker);
         }
 
-        model.is_image_bad = true;
+        model.flaw = Some(Flaw::NeverReady);
         for _ in 0..3 {
             model.change_template();
             model.run(10);
         }
         assert_eq!(model.waves, [[29]]);
 
-        model.is_image_bad = false;
+        model.flaw = None;
         model.change_template();
         model.run(15);
         assert_eq!(model.down, model.dead);
@@ -466,7 +523,7 @@ fn a_roll_of_a_large_cluster_ends_without_a_broker_that_failed_before_it() {
 fn a_pod_that_fails_in_the_last_wave_stops_the_roll_unless_its_node_is_gone() {
     let mut model = Model::in_rows(12);
     model.seen.pods[1].current = false;
-    model.is_image_bad = true;
+    model.flaw = Some(Flaw::NeverReady);
     model.run(10);
     assert!(model.outdated().is_empty() && model.is_stuck());
     assert!(!model.plan().is_rolled_out);

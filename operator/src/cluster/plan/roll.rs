@@ -7,7 +7,9 @@ use crate::cluster::names::Names;
 use crate::cluster::outage::{Outage, groups, is_large};
 use crate::cluster::redundancy::check_give_up;
 use crate::cluster::seen::{BROKEN_AFTER_SECONDS, PodSeen, Seen};
+use crate::reason::Reason;
 use k8s_openapi::jiff::Timestamp;
+use std::cmp::Reverse;
 use weir_crds::StreamCluster;
 
 /// A new pod that is not ready after this time stops a roll, which the status reports.
@@ -54,11 +56,20 @@ pub(super) fn roll(
     let probe = cluster.spec.probes.startup_timing();
     let startup_seconds = i64::from(probe.period_seconds) * i64::from(probe.failure_threshold);
     let may_start = |p: &PodSeen| p.is_starting && unready(p) <= startup_seconds;
-    let is_stuck = |p: &PodSeen| p.current && unready(p) > STUCK_AFTER_SECONDS && !may_start(p);
+    let is_stuck =
+        |p: &PodSeen| is_trial(p, seen) && unready(p) > STUCK_AFTER_SECONDS && !may_start(p);
     if let Some(pod) = awaited.iter().find(|p| is_stuck(p)) {
         return (Vec::new(), Roll::Stuck { pod: pod.name.clone() });
     }
-    let Some(highest) = old.last() else { return (Vec::new(), Roll::None) };
+    let Some(highest) = old.last() else {
+        let is_awaited =
+            |name: &String| seen.pod(name).is_none_or(|p| !has_excuse(p)) && !seen.serves(name);
+        let mut brokers = (0..seen.pods_wanted.unwrap_or_default()).map(|at| names.broker(at));
+        return match brokers.find(is_awaited).filter(|_| was_rolling(cluster)) {
+            Some(name) => wait(&format!("{name} to be ready")),
+            None => (Vec::new(), Roll::None),
+        };
+    };
 
     // a pod may be unready for a moment because another one is missing; it is not broken
     let all_there = seen.pods.len() as i32 == wanted.pods && awaited.iter().all(|p| !p.terminating);
@@ -74,14 +85,24 @@ pub(super) fn roll(
         passes_any && responds(seen, p) && check_give_up(names, seen, &p.name).is_err()
     };
     let may_go = |p: &PodSeen| all_there && new_are_ready && is_broken(p) && !is_needed(p);
-    if let Some(broken) = old.iter().find(|p| may_go(p)) {
+    // Without a majority, good pods are unready too, so the least promising one tries the template.
+    // The newest pod may be the victim of an earlier one.
+    let promise = |p: &&&PodSeen| Reverse((!runs(p), p.created, unready(p)));
+    let least_promising = old.iter().min_by_key(promise).unwrap_or(highest);
+    let is_next = |p: &PodSeen| health.formed || p.name == least_promising.name;
+    if let Some(broken) = old.iter().filter(|p| may_go(p) && is_next(p)).min_by_key(promise) {
         return replace(broken, &broken.name);
     }
 
     // Without a majority no broker responds. One that has just restarted may be restoring it.
     let is_useless = |p: &&PodSeen| !p.ready && (wanted.cluster_id.is_empty() || is_broken(p));
     if !health.formed && old.iter().all(is_useless) {
-        return replace(highest, "the first cluster");
+        if wanted.cluster_id.is_empty() {
+            return replace(highest, "the first cluster");
+        }
+        if template_starts(seen, wanted, now) {
+            return replace(least_promising, "a majority of the brokers");
+        }
     }
 
     // A broker that has returned leaves the status first, or its next failure would be excused.
@@ -105,6 +126,38 @@ pub(super) fn roll(
         Ok(pods) => (pods, running("replicas to be in sync again")),
         Err(why) => wait(&format!("a pod that can stop; {why}")),
     }
+}
+
+fn was_rolling(cluster: &StreamCluster) -> bool {
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|c| c.type_ == "Progressing" && c.reason == Reason::Rolling.name())
+}
+
+/// Returns true for a pod that shows whether the newest template works. After a change is taken back,
+/// the pods that it never reached are current again, and may only lack the brokers that it broke.
+fn is_trial(pod: &PodSeen, seen: &Seen) -> bool {
+    let is_newer = |other: &PodSeen| !other.current && other.created > pod.created;
+    pod.current && (seen.snapshot.is_some() || !seen.pods.iter().any(is_newer))
+}
+
+fn runs(pod: &PodSeen) -> bool {
+    !pod.is_pending && !pod.is_starting && pod.fault.is_none()
+}
+
+/// Returns true if each pod that was replaced has a successor whose broker keeps running, and may lack
+/// only a majority. Otherwise the old pods are the only ones that can serve again.
+fn template_starts(seen: &Seen, wanted: &Wanted, now: Timestamp) -> bool {
+    let pods = || seen.pods.iter().filter(|p| !p.is_overdue(now));
+    let last_served = pods().filter(|p| !p.current).map(|p| p.unready_seconds(now)).min();
+    let has_failed_beside_a_majority = |p: &PodSeen| {
+        last_served.is_some_and(|old| p.unready_seconds(now) > old + BROKEN_AFTER_SECONDS)
+    };
+    let has_lasted = |p: &PodSeen| runs(p) && p.unready_seconds(now) > BROKEN_AFTER_SECONDS;
+    let is_promising = |p: &PodSeen| has_lasted(p) && !has_failed_beside_a_majority(p);
+
+    seen.pods.len() as i32 >= wanted.pods
+        && pods().all(|p| !p.terminating)
+        && pods().filter(|p| is_trial(p, seen) && !p.ready).all(is_promising)
 }
 
 fn responds(seen: &Seen, pod: &PodSeen) -> bool {

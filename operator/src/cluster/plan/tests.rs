@@ -248,6 +248,9 @@ fn a_short_loss_of_the_majority_does_not_make_a_roll_replace_a_second_pod() {
     assert!(decide(3, &s).replace.len() == 1, "a cluster that was never formed has no clients");
 
     s.pods[0].unready_since = ago(BROKEN_AFTER_SECONDS + 1);
+    assert_eq!(replaced(&s), None, "the new template may still crash");
+
+    s.pods[1].unready_since = ago(BROKEN_AFTER_SECONDS + 1);
     assert_eq!(replaced(&s), Some("uid-0".into()), "the new template may repair it");
 }
 

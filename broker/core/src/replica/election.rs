@@ -18,6 +18,9 @@ const POSTPONED_TICKS_MAX: u32 = 40;
 /// Ticks between the election timeouts of two followers that replace a lost leader.
 const FAST_ELECTION_TICKS: usize = 3;
 
+/// Election timeouts of silence after which a learner no longer knows a leader.
+const LEARNER_TIMEOUTS: usize = 5;
+
 impl Replica {
     /// Starts an election at once. A group with a single replica need not wait for the timeout.
     pub fn campaign(&mut self) {
@@ -71,10 +74,20 @@ impl Replica {
             if self.may_campaign() {
                 self.raft.tick();
             }
+            self.forget_silent_leader();
         } else if self.is_leader() {
             let elapsed = std::mem::take(&mut self.raft.raft.election_elapsed);
             self.raft.tick();
             self.raft.raft.election_elapsed = elapsed;
+        }
+    }
+
+    /// A learner never stands for election, so Raft would let it name a leader that it cannot reach.
+    fn forget_silent_leader(&mut self) {
+        let raft = &mut self.raft.raft;
+        let is_silent = raft.election_elapsed >= LEARNER_TIMEOUTS * self.limits.election_ticks;
+        if is_silent && raft.state == StateRole::Follower && !raft.promotable() {
+            raft.leader_id = raft::INVALID_ID;
         }
     }
 

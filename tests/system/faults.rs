@@ -133,8 +133,10 @@ async fn without_a_majority_nothing_is_acknowledged_and_no_acknowledged_record_i
     eventually("the remaining broker reports that it is not ready", async || {
         let ready = cluster.get(2, "/readyz").await.unwrap();
         let leaderless = cluster.metric(2, "weir_partitions_leaderless ").await;
+        let in_majority = cluster.metric(2, "weir_in_majority ").await;
         // three partitions, and the metadata group
-        if ready.contains("503") && leaderless == 4.0 { Ok(()) } else { Err((ready, leaderless)) }
+        let is_right = ready.contains("503") && leaderless == 4.0 && in_majority == 0.0;
+        if is_right { Ok(()) } else { Err((ready, leaderless, in_majority)) }
     })
     .await;
     let (_cluster, client) = launch(cluster.kill_all());

@@ -39,10 +39,12 @@ async fn a_partition_whose_only_broker_is_down_counts_as_leaderless() {
     eventually("one broker reports it", async || {
         let mut counts = Vec::new();
         for at in &running {
-            counts.push(cluster.metric(*at, "weir_partitions_leaderless ").await as u32);
+            let in_majority = cluster.metric(*at, "weir_in_majority ").await as u32;
+            let leaderless = cluster.metric(*at, "weir_partitions_leaderless ").await as u32;
+            counts.push((in_majority, leaderless));
         }
         counts.sort_unstable();
-        if counts == [0, 1] { Ok(()) } else { Err(counts) }
+        if counts == [(1, 0), (1, 1)] { Ok(()) } else { Err(counts) }
     })
     .await;
     cluster.kill_all();

@@ -105,8 +105,9 @@ impl DiskReserve {
             let Ok(stored) = driver.inspect(Node::stored_bytes).await else { return };
             // Kafka's DescribeLogDirs reads these gauges, also if nothing scrapes them.
             if let Some((free, size)) = self.update(store.unflushed_bytes()) {
-                metrics.set_disk(free, size);
-                driver.set_disk_size(size.saturating_sub(withheld_bytes(&self.folder)), free);
+                let capacity = size.saturating_sub(withheld_bytes(&self.folder));
+                metrics.set_disk(free, capacity);
+                driver.set_disk_size(capacity, free);
             }
             // flushed data is no longer needed in the log
             let is_idle = flush.as_ref().is_none_or(JoinHandle::is_finished);

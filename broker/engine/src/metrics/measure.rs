@@ -2,6 +2,7 @@
 
 use super::status::{Backlog, BrokerStatus, PartitionStatus};
 use crate::engine::Engine;
+use crate::runtime::readiness;
 use futures::future::BoxFuture;
 use prometheus::IntCounter;
 use std::collections::BTreeSet;
@@ -172,6 +173,7 @@ impl Engine {
                 log_ms: view.stamp_ms(),
                 group_lags: self.group_lags().await,
                 leaderless,
+                is_in_majority: readiness::is_in_majority(view),
                 clock_offsets,
                 has_slow_disk,
                 has_wrong_clock,

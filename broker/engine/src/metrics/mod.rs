@@ -126,7 +126,7 @@ table! {
         slow_disk: IntGauge = "weir_disk_slow",
         /// Free space on the data volume
         disk_free_bytes: IntGauge = "weir_disk_free_bytes",
-        /// Size of the data volume
+        /// Size of the data volume, without the blocks that its file system keeps for root
         disk_size_bytes: IntGauge = "weir_disk_size_bytes",
         /// 1 while the disk is full and refuses messages
         pub disk_full: IntGauge = "weir_disk_full",
@@ -461,6 +461,7 @@ mod tests {
             transactions: Default::default(),
             log_ms: 0,
             leaderless: 0,
+            is_in_majority: true,
             clock_offsets: Vec::new(),
             has_slow_disk: false,
             has_wrong_clock: false,

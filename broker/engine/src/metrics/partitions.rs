@@ -19,6 +19,9 @@ table! {
         /// Partitions with a replica here and no known leader, or a local leader that cannot commit;
         /// the controller adds those whose brokers are all down
         leaderless: IntGauge = "weir_partitions_leaderless",
+        /// 1 while this broker follows the metadata of a majority. With 0, partitions that it counts
+        /// as leaderless may have a leader
+        in_majority: IntGauge = "weir_in_majority",
         /// Partitions led here with fewer replicas in sync than configured
         under_replicated: IntGauge = "weir_partitions_under_replicated",
         /// Percentage by which publishers are throttled, so that a lagging replica catches up
@@ -36,7 +39,7 @@ table! {
         log_bytes: SampledGauge = "weir_partition_log_bytes" ["topic", "partition"],
         /// Estimated lag of a replica in bytes
         lag_bytes: SampledGauge = "weir_replication_lag_bytes"
-            ["topic", "partition", "broker"],
+            ["topic", "partition", "broker", "name"],
         /// Messages that are scheduled and not yet published
         scheduled: SampledGauge = "weir_scheduled_messages" ["topic"],
     }
@@ -73,7 +76,8 @@ impl PartitionGauges {
                 self.high_watermark.add(&labels, group.high_watermark as f64);
             }
             for replica in group.replicas.iter().filter(|r| r.broker != *here) {
-                let labels = [labels[0], labels[1], &replica.broker.0.to_string()];
+                let name = metadata.broker(replica.broker).map_or("", |broker| &broker.name);
+                let labels = [labels[0], labels[1], &replica.broker.0.to_string(), name];
                 self.lag_bytes.add(&labels, replica.bytes_behind as f64);
             }
         }
@@ -82,6 +86,7 @@ impl PartitionGauges {
         self.brokers.set(metadata.brokers.values().filter(joined).count() as i64);
         self.led.set(topics().count() as i64);
         self.leaderless.set(status.leaderless as i64);
+        self.in_majority.set(i64::from(status.is_in_majority));
         self.under_replicated.set(under_replicated);
     }
 }

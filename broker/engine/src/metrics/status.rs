@@ -97,6 +97,8 @@ pub(crate) struct BrokerStatus {
     pub group_lags: Vec<GroupLag>,
     /// Number of partitions with a replica there and without a leader that commits.
     pub leaderless: usize,
+    /// True if it follows the metadata. Otherwise it may not know of existing leaders.
+    pub is_in_majority: bool,
     /// Time in ms by which the clocks of other brokers are ahead of this one's.
     pub clock_offsets: Vec<(BrokerId, i64)>,
     /// True if syncs take much longer than on other brokers.

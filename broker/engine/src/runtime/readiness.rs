@@ -47,6 +47,11 @@ fn is_member(view: &BrokerView) -> bool {
     view.metadata().broker(view.broker).is_some() && view.controller().is_some()
 }
 
+/// Returns true if the broker follows the metadata, and so knows the leaders that the majority has.
+pub(crate) fn is_in_majority(view: &BrokerView) -> bool {
+    matches!(view.startup(), Startup::TakingPart) && is_member(view) && view.is_metadata_current()
+}
+
 /// Returns true if the broker is ready, and every group with a replica here has a leader. Damaged
 /// groups without another replica do not count.
 pub fn is_ready_and_led(view: &BrokerView) -> bool {

@@ -43,7 +43,7 @@ spec:
               clusterRef:
                 description: |-
                   StreamCluster that enforces the policy. Default: the one named `default` in the policy's
-                  namespace. Cannot change.
+                  namespace. It can change only while that cluster has never been found.
                 nullable: true
                 properties:
                   name:
@@ -186,9 +186,6 @@ spec:
             required:
             - rules
             type: object
-            x-kubernetes-validations:
-            - message: 'clusterRef cannot change: create a new policy'
-              rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
           status:
             default:
               observedGeneration: -1
@@ -262,6 +259,10 @@ spec:
         - spec
         title: AccessPolicy
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: 'clusterRef cannot change unless its cluster was never found: create a new policy'
+          rule: has(self.spec.clusterRef) == has(oldSelf.spec.clusterRef) && (!has(self.spec.clusterRef) || self.spec.clusterRef == oldSelf.spec.clusterRef) || has(oldSelf.status) && !has(oldSelf.status.appliedGeneration) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ClusterNotFound')
     served: true
     storage: true
     subresources:

@@ -39,6 +39,14 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.conditions[?(@.type=="Progressing")].reason
+      name: Progress
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=="Archiving")].reason
+      name: Archive
+      priority: 1
+      type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
       type: string
@@ -1854,8 +1862,9 @@ spec:
                   brokers use everything that their version supports. `Secured`: all brokers require TLS,
                   credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
                   `Archiving`, only with `spec.archive`: the bucket has a recent, exact point.
-                  These exist only while they are true: `Reconciling`: the spec is not carried out yet.
-                  `Stalled`: that needs an administrator. `Colocated`: a majority of the brokers shares a node
+                  These exist only while they are true: `Reconciling`: the spec, including its archive, is not
+                  carried out yet. `Stalled`: that needs an administrator.
+                  `Colocated`: a majority of the brokers shares a node
                   or a zone, or one zone's failure would stop the topics that the message names.
                   `MemoryUnlimited`: the brokers have no memory limit. `TemplateIgnored`:
                   `spec.template` has fields that it cannot change. `AcceptsDataLoss`: `spec.acceptDataLoss`

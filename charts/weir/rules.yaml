@@ -3,7 +3,11 @@ groups:
   - name: weir
     rules:
       - alert: WeirPartitionLeaderless
-        expr: max by (namespace, pod) (weir_partitions_leaderless) > 0
+        # A broker that is cut off knows no leaders. It counts only if its cluster has no majority at all.
+        expr: >-
+          max by (namespace, pod) (weir_partitions_leaderless unless on (namespace, pod, instance)
+          (label_replace(weir_in_majority == 0, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+")
+          and on (namespace, weir_cluster) label_replace(weir_in_majority == 1, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))) > 0
         for: 1m
         labels:
           severity: critical
@@ -24,13 +28,16 @@ groups:
         # A pod that does not run is not a target, so the metadata gives the number of brokers. After a scale-down the remaining
         # brokers know it. Once no broker has reported it for ten minutes, the targets are counted.
         # Only the chart's PodMonitor adds the label weir_cluster. With other scrapers, the pod's name tells the cluster.
+        # A cluster is left out if it is hibernated, or if the operator knew it and no longer does.
         expr: >-
           ((min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
           or count by (namespace, weir_cluster) (up{weir_cluster!=""}))
           - (sum by (namespace, weir_cluster) (up{weir_cluster!=""})
           or count by (namespace, weir_cluster) (label_replace(weir_cluster_brokers, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
           or 0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+")))
-          unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1,
+          unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1
+          or (last_over_time(weir_operator_cluster_hibernated[20m]) unless on (cluster_namespace, cluster) weir_operator_cluster_hibernated)
+          and on (namespace) (weir_operator_leader + weir_operator_ready == 2),
           "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
         for: 2m
         labels:
@@ -39,16 +46,72 @@ groups:
           summary: "Weir broker is down"
           description: "{{ $value }} brokers of {{ $labels.namespace }}/{{ $labels.weir_cluster }} do not respond to Prometheus."
           runbook_url: docs/runbook.md#weirbrokerdown
+      - alert: WeirBrokerCutOff
+        expr: max by (namespace, pod) (weir_in_majority) < 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir broker is cut off"
+          description: "{{ $labels.pod }} runs, but has had no contact with a majority of the brokers for two minutes."
+          runbook_url: docs/runbook.md#weirbrokercutoff
+      - alert: WeirClusterDown
+        # This needs no operator, which may be down as well. After 15 minutes, WeirClusterNotReady continues.
+        # A cluster that wakes has ten minutes to start.
+        expr: >-
+          ((count by (namespace, weir_cluster) (label_replace(weir_cluster_brokers, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+          or 0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[15m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+")))
+          unless on (namespace, weir_cluster) label_replace(label_replace(max_over_time(weir_operator_cluster_hibernated[10m]) == 1
+          or (last_over_time(weir_operator_cluster_hibernated[20m]) unless on (cluster_namespace, cluster) weir_operator_cluster_hibernated)
+          and on (namespace) (weir_operator_leader + weir_operator_ready == 2),
+          "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) < 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Weir cluster is down"
+          description: "No broker of {{ $labels.namespace }}/{{ $labels.weir_cluster }} responds to Prometheus."
+          runbook_url: docs/runbook.md#weirclusterdown
       - alert: WeirClusterNotReady
-        # the operator reports this even if the cluster has no pods left
-        expr: max by (namespace) (weir_operator_resources{kind="StreamCluster", ready="false"}) > 0
+        # The operator reports this even if the cluster has no pods left. One of version 0.3.0 or earlier only counts clusters.
+        expr: >-
+          max by (namespace, weir_cluster) (label_replace(label_replace(
+          weir_operator_condition{kind="StreamCluster", type="Ready", status!="True", reason!~"Hibernating|Hibernated"},
+          "namespace", "$1", "resource_namespace", "(.+)"), "weir_cluster", "$1", "name", "(.+)")) > 0
+          or (max by (namespace) (weir_operator_resources{kind="StreamCluster", ready="false"}) > 0
+          unless on (namespace) weir_operator_condition)
         for: 10m
         labels:
           severity: critical
         annotations:
           summary: "Weir cluster is not ready"
-          description: "{{ $value }} StreamClusters have not been ready for ten minutes: no broker responds, or partitions have no leader."
+          description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has not been ready for ten minutes: no broker responds, or partitions have no leader."
           runbook_url: docs/runbook.md#weirclusternotready
+      - alert: WeirClusterStalled
+        expr: >-
+          max by (namespace, weir_cluster, reason) (label_replace(label_replace(
+          weir_operator_condition{kind="StreamCluster", type=~"Reconciling|Stalled", needs_action="true"},
+          "namespace", "$1", "resource_namespace", "(.+)"), "weir_cluster", "$1", "name", "(.+)")) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir cluster does not reach its spec"
+          description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the fault {{ $labels.reason }} for three minutes."
+          runbook_url: docs/runbook.md#weirclusterstalled
+      - alert: WeirResourceNotReady
+        # The namespace is that of the resources. Faults of their cluster have their own alerts, and an expiry is intended.
+        expr: >-
+          count by (namespace, kind, reason) (max by (namespace, kind, name, reason) (label_replace(
+          weir_operator_condition{kind!="StreamCluster", type="Ready", status!="True", needs_action="true", reason!~"ClusterNotReady|ClusterUnreachable|Leaderless|Expired"},
+          "namespace", "$1", "resource_namespace", "(.+)"))) > 0
+        for: 4m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir resources are not ready"
+          description: '{{ $value }} resources of the kind {{ $labels.kind }} in {{ $labels.namespace }} are not ready: {{ or $labels.reason "they have no status" }}.'
+          runbook_url: docs/runbook.md#weirresourcenotready
       - alert: WeirReplicaDamaged
         # Damage that a start finds is counted before the first scrape, so it shows no increase.
         expr: ((weir_damaged_replicas_total unless weir_damaged_replicas_total offset 1h) or increase(weir_damaged_replicas_total[1h]) or weir_store_damaged) > 0

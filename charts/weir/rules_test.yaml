@@ -282,22 +282,188 @@ tests:
               runbook_url: docs/runbook.md#weirbrokerdown
       - {eval_time: 22m, alertname: WeirBrokerDown, exp_alerts: *all_down}
       - {eval_time: 100m, alertname: WeirBrokerDown, exp_alerts: *all_down}
-  # all pods are gone, too: only the operator knows the cluster; another cluster starts within ten minutes
+  # all pods are gone, too: only the operator knows the cluster; another cluster starts within ten minutes, and one is hibernated
   - interval: 1m
     input_series:
-      - {series: 'weir_operator_resources{namespace="weir", pod="a", kind="StreamCluster", ready="false"}', values: '0x9 1x100'}
-      - {series: 'weir_operator_resources{namespace="weir", pod="a", kind="Topic", ready="false"}', values: '1x100'}
-      - {series: 'weir_operator_resources{namespace="new", pod="b", kind="StreamCluster", ready="false"}', values: '0x9 1x8 0x90'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="StreamCluster", resource_namespace="shop", name="default", type="Ready", status="False", reason="Unreachable", needs_action="true"}', values: '_x10 1x4 stale'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="StreamCluster", resource_namespace="shop", name="default", type="Ready", status="False", reason="Crashed", needs_action="true"}', values: '_x15 1x100'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="StreamCluster", resource_namespace="new", name="default", type="Ready", status="False", reason="Unreachable", needs_action="true"}', values: '_x10 1x8 stale'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="StreamCluster", resource_namespace="asleep", name="default", type="Ready", status="False", reason="Hibernated", needs_action="false"}', values: '1x100'}
     alert_rule_test:
       - {eval_time: 18m, alertname: WeirClusterNotReady}
-      - eval_time: 100m
+      - eval_time: 21m
         alertname: WeirClusterNotReady
         exp_alerts:
-          - exp_labels: {severity: critical, namespace: weir}
+          - exp_labels: {severity: critical, namespace: shop, weir_cluster: default}
             exp_annotations:
               summary: "Weir cluster is not ready"
-              description: "1 StreamClusters have not been ready for ten minutes: no broker responds, or partitions have no leader."
+              description: "shop/default has not been ready for ten minutes: no broker responds, or partitions have no leader."
               runbook_url: docs/runbook.md#weirclusternotready
+  # at minute 10 all brokers of five clusters end: by a failure, without an operator, for a restart, a hibernation and a deletion
+  - interval: 1m
+    input_series:
+      - {series: 'weir_cluster_brokers{namespace="shop", pod="failed-broker-0"}', values: '1x9 stale'}
+      - {series: 'weir_cluster_brokers{namespace="shop", pod="unmanaged-broker-0"}', values: '1x9 stale'}
+      - {series: 'weir_cluster_brokers{namespace="shop", pod="restarted-broker-0"}', values: '1x9 stale 1x20'}
+      - {series: 'weir_cluster_brokers{namespace="shop", pod="asleep-broker-0"}', values: '1x9 stale'}
+      - {series: 'weir_cluster_brokers{namespace="shop", pod="deleted-broker-0"}', values: '1x9 stale'}
+      - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="shop", cluster="failed"}', values: '0x30'}
+      - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="shop", cluster="restarted"}', values: '0x30'}
+      - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="shop", cluster="asleep"}', values: '0x9 1x20'}
+      - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="shop", cluster="deleted"}', values: '0x8 stale'}
+      - {series: 'weir_operator_leader{namespace="weir"}', values: '1x30'}
+      - {series: 'weir_operator_ready{namespace="weir"}', values: '1x30'}
+    alert_rule_test:
+      - {eval_time: 11m, alertname: WeirClusterDown}
+      - eval_time: 12m
+        alertname: WeirClusterDown
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, weir_cluster: failed}
+            exp_annotations:
+              summary: "Weir cluster is down"
+              description: "No broker of shop/failed responds to Prometheus."
+              runbook_url: docs/runbook.md#weirclusterdown
+          - exp_labels: {severity: critical, namespace: shop, weir_cluster: unmanaged}
+            exp_annotations:
+              summary: "Weir cluster is down"
+              description: "No broker of shop/unmanaged responds to Prometheus."
+              runbook_url: docs/runbook.md#weirclusterdown
+      - eval_time: 22m
+        alertname: WeirClusterDown
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, weir_cluster: failed}
+            exp_annotations:
+              summary: "Weir cluster is down"
+              description: "No broker of shop/failed responds to Prometheus."
+              runbook_url: docs/runbook.md#weirclusterdown
+          - exp_labels: {severity: critical, namespace: shop, weir_cluster: unmanaged}
+            exp_annotations:
+              summary: "Weir cluster is down"
+              description: "No broker of shop/unmanaged responds to Prometheus."
+              runbook_url: docs/runbook.md#weirclusterdown
+      - eval_time: 15m
+        alertname: WeirBrokerDown
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: failed}
+            exp_annotations:
+              summary: "Weir broker is down"
+              description: "1 brokers of shop/failed do not respond to Prometheus."
+              runbook_url: docs/runbook.md#weirbrokerdown
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: unmanaged}
+            exp_annotations:
+              summary: "Weir broker is down"
+              description: "1 brokers of shop/unmanaged do not respond to Prometheus."
+              runbook_url: docs/runbook.md#weirbrokerdown
+  # a cluster wakes at minute 13 and needs five minutes, and an operator of version 0.3.0 counts a cluster that is not ready
+  - interval: 1m
+    input_series:
+      - {series: 'weir_cluster_brokers{namespace="shop", pod="woken-broker-0"}', values: '1x9 stale _x7 1x10'}
+      - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="shop", cluster="woken"}', values: '0x8 1x3 0x15'}
+      - {series: 'weir_operator_resources{namespace="old", kind="StreamCluster", ready="false"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 17m, alertname: WeirClusterDown}
+      - eval_time: 11m
+        alertname: WeirClusterNotReady
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: old}
+            exp_annotations:
+              summary: "Weir cluster is not ready"
+              description: "old/ has not been ready for ten minutes: no broker responds, or partitions have no leader."
+              runbook_url: docs/runbook.md#weirclusternotready
+  # the operator ends with the brokers, which is no deletion
+  - interval: 1m
+    input_series:
+      - {series: 'weir_cluster_brokers{namespace="shop", pod="failed-broker-0"}', values: '1x9 stale'}
+      - {series: 'weir_operator_cluster_hibernated{namespace="weir", cluster_namespace="shop", cluster="failed"}', values: '0x9 stale'}
+      - {series: 'weir_operator_leader{namespace="weir"}', values: '1x9 stale'}
+      - {series: 'weir_operator_ready{namespace="weir"}', values: '1x9 stale'}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: WeirClusterDown
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, weir_cluster: failed}
+            exp_annotations:
+              summary: "Weir cluster is down"
+              description: "No broker of shop/failed responds to Prometheus."
+              runbook_url: docs/runbook.md#weirclusterdown
+  # one broker of "cut" is cut off, "minority" has lost its majority, and a broker of "rolled" restarts
+  - interval: 1m
+    input_series:
+      - {series: 'weir_partitions_leaderless{namespace="shop", pod="cut-broker-0"}', values: '0x20'}
+      - {series: 'weir_in_majority{namespace="shop", pod="cut-broker-0"}', values: '1x20'}
+      - {series: 'weir_partitions_leaderless{namespace="shop", pod="cut-broker-1"}', values: '6x20'}
+      - {series: 'weir_in_majority{namespace="shop", pod="cut-broker-1"}', values: '0x20'}
+      - {series: 'weir_partitions_leaderless{namespace="shop", pod="minority-broker-0"}', values: '4x20'}
+      - {series: 'weir_in_majority{namespace="shop", pod="minority-broker-0"}', values: '0x20'}
+      - {series: 'weir_partitions_leaderless{namespace="shop", pod="rolled-broker-0"}', values: '0x20'}
+      - {series: 'weir_in_majority{namespace="shop", pod="rolled-broker-0"}', values: '1x20'}
+      - {series: 'weir_partitions_leaderless{namespace="shop", pod="rolled-broker-1"}', values: '0x8 6x1 0x9'}
+      - {series: 'weir_in_majority{namespace="shop", pod="rolled-broker-1"}', values: '1x8 0x1 1x9'}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: WeirPartitionLeaderless
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, pod: minority-broker-0}
+            exp_annotations:
+              summary: "Weir partition has no leader"
+              description: "minority-broker-0 holds 4 partitions without a leader. They neither accept nor deliver records."
+              runbook_url: docs/runbook.md#weirpartitionleaderless
+      - eval_time: 10m
+        alertname: WeirBrokerCutOff
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, pod: cut-broker-1}
+            exp_annotations:
+              summary: "Weir broker is cut off"
+              description: "cut-broker-1 runs, but has had no contact with a majority of the brokers for two minutes."
+              runbook_url: docs/runbook.md#weirbrokercutoff
+          - exp_labels: {severity: warning, namespace: shop, pod: minority-broker-0}
+            exp_annotations:
+              summary: "Weir broker is cut off"
+              description: "minority-broker-0 runs, but has had no contact with a majority of the brokers for two minutes."
+              runbook_url: docs/runbook.md#weirbrokercutoff
+  # conditions: a wrong Secret and a long, healthy roll; refused topics, and resources that wait for their cluster
+  - interval: 1m
+    input_series:
+      - {series: 'weir_operator_condition{namespace="weir", kind="StreamCluster", resource_namespace="shop", name="default", type="Reconciling", status="True", reason="SecretNotFound", needs_action="true"}', values: '1x9 stale'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="StreamCluster", resource_namespace="shop", name="default", type="Stalled", status="True", reason="SecretNotFound", needs_action="true"}', values: '_x10 1x20'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="StreamCluster", resource_namespace="bank", name="default", type="Reconciling", status="True", reason="Rolling", needs_action="false"}', values: '1x30'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="StreamCluster", resource_namespace="bank", name="default", type="Degraded", status="True", reason="UnderReplicated", needs_action="true"}', values: '1x30'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="Topic", resource_namespace="shop", name="a", type="Ready", status="False", reason="TooFewBrokers", needs_action="true"}', values: '1x30'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="Topic", resource_namespace="shop", name="b", type="Ready", status="False", reason="TooFewBrokers", needs_action="true"}', values: '1x30'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="Exchange", resource_namespace="shop", name="a", type="Ready", status="Unknown", reason="", needs_action="true"}', values: '1x30'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="Topic", resource_namespace="bank", name="a", type="Ready", status="False", reason="ClusterUnreachable", needs_action="true"}', values: '1x30'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="Topic", resource_namespace="bank", name="b", type="Ready", status="False", reason="ClusterHibernated", needs_action="false"}', values: '1x30'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: WeirClusterStalled}
+      - eval_time: 3m
+        alertname: WeirClusterStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default, reason: SecretNotFound}
+            exp_annotations:
+              summary: "Weir cluster does not reach its spec"
+              description: "shop/default has had the fault SecretNotFound for three minutes."
+              runbook_url: docs/runbook.md#weirclusterstalled
+      - eval_time: 11m
+        alertname: WeirClusterStalled
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default, reason: SecretNotFound}
+            exp_annotations:
+              summary: "Weir cluster does not reach its spec"
+              description: "shop/default has had the fault SecretNotFound for three minutes."
+              runbook_url: docs/runbook.md#weirclusterstalled
+      - eval_time: 4m
+        alertname: WeirResourceNotReady
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, kind: Topic, reason: TooFewBrokers}
+            exp_annotations:
+              summary: "Weir resources are not ready"
+              description: "2 resources of the kind Topic in shop are not ready: TooFewBrokers."
+              runbook_url: docs/runbook.md#weirresourcenotready
+          - exp_labels: {severity: warning, namespace: shop, kind: Exchange}
+            exp_annotations:
+              summary: "Weir resources are not ready"
+              description: "1 resources of the kind Exchange in shop are not ready: they have no status."
+              runbook_url: docs/runbook.md#weirresourcenotready
   # after a scale-down: the removed pod had reported two brokers
   - interval: 1m
     input_series:

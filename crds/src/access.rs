@@ -14,8 +14,6 @@ pub(crate) const RULES_MAX: usize = 100;
 pub const ITEMS_MAX: usize = 64;
 /// Words between dots, each of which may be a wildcard.
 const NAMES_PATTERN: &str = "^([^./*#@]*|[*#])([.]([^./*#@]*|[*#]))*$";
-const SAME_CLUSTER: &str = "has(self.clusterRef) == has(oldSelf.clusterRef) && \
-    (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)";
 
 // The API server and the reader of manifests refuse with the same texts.
 pub(crate) const NO_OBJECTS: &str = "a rule needs topics, subscriptions or transactionalIdPrefixes";
@@ -35,6 +33,7 @@ pub(crate) const NO_SUBSCRIPTIONS: &str = "Consume and Seek need subscriptions";
     shortname = "wap",
     category = "weir",
     status = "AccessPolicyStatus",
+    validation = crate::common::same_cluster("appliedGeneration", "create a new policy"),
     doc = "Grants on the topics and subscriptions of the policy's namespace. A request is allowed \
         if any rule of any policy allows it.",
     printcolumn(
@@ -52,14 +51,12 @@ pub(crate) const NO_SUBSCRIPTIONS: &str = "Consume and Seek need subscriptions";
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new(SAME_CLUSTER)
-    .message("clusterRef cannot change: create a new policy"))]
 pub struct AccessPolicySpec {
     /// Up to 100 rules. Their order has no meaning, and no rule denies.
     #[schemars(length(max = RULES_MAX))]
     pub rules: Vec<AccessRule>,
     /// StreamCluster that enforces the policy. Default: the one named `default` in the policy's
-    /// namespace. Cannot change.
+    /// namespace. It can change only while that cluster has never been found.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
 }
@@ -152,6 +149,7 @@ pub struct AccessPolicyStatus {
     shortname = "wsu",
     category = "weir",
     status = "StreamUserStatus",
+    validation = crate::common::same_cluster("secret", "create a new user"),
     doc = "A caller with a password, for clients without a ServiceAccount. It signs in as \
         namespace/name, and has only the grants of AccessPolicies.",
     printcolumn(name = "Secret", type_ = "string", json_path = ".status.secret"),
@@ -169,8 +167,6 @@ pub struct AccessPolicyStatus {
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-#[x_kube(validation = Rule::new(SAME_CLUSTER)
-    .message("clusterRef cannot change: create a new user"))]
 pub struct StreamUserSpec {
     /// Source of the password. Default: the operator generates 256 random bits, and writes
     /// `username` and `password` into the Secret `NAME-weir`. Delete that Secret to replace them.
@@ -186,7 +182,7 @@ pub struct StreamUserSpec {
     #[schemars(length(max = VALUE_CHARS_MAX), regex(pattern = DURATION_PATTERN))]
     pub overlap: String,
     /// StreamCluster at which the user signs in. Default: the one named `default` in the user's
-    /// namespace. Cannot change.
+    /// namespace. It can change only while that cluster has never been found.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_ref: Option<ClusterRef>,
 }

@@ -63,6 +63,18 @@ pub const RESTART_ANNOTATION: &str = "weir.dev/restart";
     printcolumn(name = "Role", type_ = "string", json_path = ".status.archive.role", priority = 1),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(
+        name = "Progress",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Progressing\")].reason",
+        priority = 1
+    ),
+    printcolumn(
+        name = "Archive",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Archiving\")].reason",
+        priority = 1
+    ),
+    printcolumn(
         name = "Message",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Ready\")].message"
@@ -446,8 +458,9 @@ pub struct StreamClusterStatus {
     /// brokers use everything that their version supports. `Secured`: all brokers require TLS,
     /// credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
     /// `Archiving`, only with `spec.archive`: the bucket has a recent, exact point.
-    /// These exist only while they are true: `Reconciling`: the spec is not carried out yet.
-    /// `Stalled`: that needs an administrator. `Colocated`: a majority of the brokers shares a node
+    /// These exist only while they are true: `Reconciling`: the spec, including its archive, is not
+    /// carried out yet. `Stalled`: that needs an administrator.
+    /// `Colocated`: a majority of the brokers shares a node
     /// or a zone, or one zone's failure would stop the topics that the message names.
     /// `MemoryUnlimited`: the brokers have no memory limit. `TemplateIgnored`:
     /// `spec.template` has fields that it cannot change. `AcceptsDataLoss`: `spec.acceptDataLoss`

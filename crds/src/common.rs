@@ -37,15 +37,15 @@ pub struct ClusterRef {
     pub namespace: Option<String>,
 }
 
-/// Returns the rule for `spec.clusterRef` of a resource with data. It may change only if the
-/// operator does not find the cluster and has never applied the resource, which `measuredAt` shows.
-pub(crate) fn same_cluster(remedy: &str) -> Rule {
-    Rule::new(
+/// Returns the rule for `spec.clusterRef`. It may change only if the operator does not find the
+/// cluster and has never applied the resource. Applying it sets the status field `applied`.
+pub(crate) fn same_cluster(applied: &str, remedy: &str) -> Rule {
+    Rule::new(format!(
         "has(self.spec.clusterRef) == has(oldSelf.spec.clusterRef) && \
          (!has(self.spec.clusterRef) || self.spec.clusterRef == oldSelf.spec.clusterRef) || \
-         has(oldSelf.status) && !has(oldSelf.status.measuredAt) && has(oldSelf.status.conditions) \
+         has(oldSelf.status) && !has(oldSelf.status.{applied}) && has(oldSelf.status.conditions) \
          && oldSelf.status.conditions.exists(c, c.reason == 'ClusterNotFound')",
-    )
+    ))
     .field_path(".spec.clusterRef")
     .message(&*format!("clusterRef cannot change unless its cluster was never found: {remedy}"))
 }

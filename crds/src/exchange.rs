@@ -70,7 +70,7 @@ pub struct Binding {
     shortname = "wex",
     category = "weir",
     status = "ExchangeStatus",
-    validation = crate::common::same_cluster("create a new exchange"),
+    validation = crate::common::same_cluster("measuredAt", "create a new exchange"),
     doc = "Routes the messages of AMQP's publishers to topics and other exchanges of its namespace. It stores none.",
     printcolumn(name = "Type", type_ = "string", json_path = ".spec.type"),
     printcolumn(name = "Bindings", type_ = "integer", json_path = ".status.bindings"),

@@ -21,7 +21,7 @@ use weir_proto::{policy, v1};
     shortname = "wqp",
     category = "weir",
     status = "QueuePolicyStatus",
-    validation = crate::common::same_cluster("create a new policy"),
+    validation = crate::common::same_cluster("measuredAt", "create a new policy"),
     doc = "Settings for the queues and exchanges of its namespace whose names match a pattern, like a policy in RabbitMQ.",
     printcolumn(name = "Pattern", type_ = "string", json_path = ".spec.pattern"),
     printcolumn(name = "Priority", type_ = "integer", json_path = ".spec.priority"),

@@ -14,6 +14,8 @@ pub struct TopicStatus {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+    /// Number of partitions that the topic has in the brokers.
+    pub applied_partitions: Option<u32>,
     /// Replicas of each partition, as applied.
     pub replicas: Option<u32>,
     /// Partitions that currently have no leader.

@@ -73,7 +73,7 @@ pub struct Redelivery {
     shortname = "wsub",
     category = "weir",
     status = "SubscriptionStatus",
-    validation = crate::common::same_cluster("create a new subscription"),
+    validation = crate::common::same_cluster("measuredAt", "create a new subscription"),
     doc = "A durable position in a topic. Messages that consumers do not acknowledge are redelivered. Publishers do not change when a Subscription is added.",
     printcolumn(name = "Topic", type_ = "string", json_path = ".spec.topic"),
     printcolumn(name = "Mode", type_ = "string", json_path = ".spec.mode"),

@@ -18,6 +18,19 @@ const NO_COMPACTION: &str =
 const NO_LOCAL_LIMIT: &str =
     "a topic with the durability memory is not on disk; omit localTime and localBytes";
 
+/// Returns the rule that partitions never shrink. A number that the brokers have refused can be
+/// taken back. The status may be outdated, but the brokers refuse to shrink a topic, too.
+fn keeps_partitions() -> kube::core::Rule {
+    kube::core::Rule::new(
+        "self.spec.partitions >= oldSelf.spec.partitions || has(oldSelf.status) && \
+         (has(oldSelf.status.appliedPartitions) \
+         ? self.spec.partitions >= oldSelf.status.appliedPartitions \
+         : has(oldSelf.status.conditions) && !has(oldSelf.status.measuredAt))",
+    )
+    .field_path(".spec.partitions")
+    .message("partitions can grow, never shrink: records would be lost")
+}
+
 /// When a publish is acknowledged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -104,7 +117,8 @@ pub struct TopicLimits {
 
 /// A stream of records in partitions, each replicated on several brokers.
 ///
-/// Publish to it as `namespace/name`, or by its name alone in the namespace `default`.
+/// Publish to it as `namespace/name`. A name alone belongs to the namespace of the client's
+/// identity, such as its ServiceAccount.
 #[derive(
     CustomResource, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema,
 )]
@@ -116,7 +130,8 @@ pub struct TopicLimits {
     shortname = "wt",
     category = "weir",
     status = "TopicStatus",
-    validation = crate::common::same_cluster("create a new topic and move its consumers"),
+    validation = crate::common::same_cluster("measuredAt", "create a new topic and move its consumers"),
+    validation = crate::topic::keeps_partitions(),
     doc = "A stream of records in partitions, each replicated on several brokers. Services publish to it over gRPC; Subscriptions read it.",
     printcolumn(name = "Partitions", type_ = "integer", json_path = ".spec.partitions"),
     printcolumn(name = "Replicas", type_ = "integer", json_path = ".status.replicas"),
@@ -131,7 +146,13 @@ pub struct TopicLimits {
         json_path = ".status.conditions[?(@.type==\"Ready\")].reason"
     ),
     printcolumn(name = "Size", type_ = "string", json_path = ".status.size"),
-    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp")
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(
+        name = "Applied partitions",
+        type_ = "integer",
+        json_path = ".status.appliedPartitions",
+        priority = 1
+    )
 )]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 #[x_kube(validation = Rule::new(
@@ -161,7 +182,6 @@ pub struct TopicSpec {
     /// their order only while this number stays the same.
     #[serde(default = "partitions")]
     #[schemars(range(min = limits::PARTITIONS.min, max = limits::PARTITIONS.max))]
-    #[x_kube(validation = Rule::new("self >= oldSelf").message("partitions can grow, never shrink: records would be lost"))]
     pub partitions: u32,
     /// Replicas of each partition, on different brokers: 1, 3, 5 or 7. With 3 replicas a partition
     /// stays available when one broker fails. Default: `topicDefaults` of the cluster, or else 3.

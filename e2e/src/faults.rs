@@ -19,8 +19,13 @@ pub async fn command(home: &Path, name: &str) -> anyhow::Result<()> {
 
 /// Sends SIGKILL to every process of this program in a pod's container, from the node.
 pub fn kill_in_pod(pod_uid: &str, program: &str) -> anyhow::Result<()> {
+    signal_in_pod(pod_uid, program, Signal::KILL)
+}
+
+/// Sends a signal to every process of this program in a pod's container, from the node.
+pub fn signal_in_pod(pod_uid: &str, program: &str, signal: Signal) -> anyhow::Result<()> {
     let processes = crate::pods::processes(pod_uid, program);
     ensure!(!processes.is_empty(), "no {program} was found in pod {pod_uid}");
-    processes.into_iter().for_each(|process| process.signal(Signal::KILL));
+    processes.into_iter().for_each(|process| process.signal(signal));
     Ok(())
 }

@@ -49,9 +49,11 @@ fn rules() -> Vec<(String, String)> {
     let all = rules["groups"][0]["rules"].as_array().unwrap().iter();
     let all = all.map(|rule| (text(&rule["alert"]), text(&rule["expr"])));
     let is_about_brokers = |expression: &str| {
-        // many alerts have an exception for hibernated clusters
-        let expression = expression.replace("weir_operator_cluster_hibernated", "");
-        !expression.contains("weir_operator_") && !expression.contains("kube_")
+        // many alerts ask the operator only for their exceptions
+        let mut words = expression.split(|c: char| c != '_' && !c.is_alphanumeric());
+        words.any(|w| {
+            w.starts_with("weir_") && !w.starts_with("weir_operator_") && w != "weir_cluster"
+        })
     };
     all.filter(|(_, expression)| is_about_brokers(expression)).collect()
 }
@@ -390,6 +392,39 @@ fn a_leaderless_partition_counts_once_for_all_its_replicas() -> anyhow::Result<(
         (r#"weir_partitions_leaderless{namespace="a",weir_cluster="y",pod="y-broker-0"}"#, [2, 2]),
     ];
     assert_eq!(shown("overview: Leaderless partitions", &series)?[0]["values"][0][1], "3");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Prometheus: make e2e"]
+fn a_broker_that_is_cut_off_counts_only_if_its_cluster_has_no_majority() -> anyhow::Result<()> {
+    let mut series = Vec::new();
+    for (pod, leaderless, in_majority) in
+        [("x-broker-0", 0, 1), ("x-broker-1", 26, 0), ("y-broker-0", 2, 0)]
+    {
+        let labels = format!(r#"{{instance="{pod}",pod="{pod}",weir_cluster="{}"}}"#, &pod[..1]);
+        series.push((format!("weir_partitions_leaderless{labels}"), [leaderless; 2]));
+        series.push((format!("weir_in_majority{labels}"), [in_majority; 2]));
+    }
+
+    let series = Vec::from_iter(series.iter().map(|(head, values)| (head.as_str(), *values)));
+    assert_eq!(shown("overview: Leaderless partitions", &series)?[0]["values"][0][1], "2");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Prometheus: make e2e"]
+fn an_outage_shows_beside_a_running_cluster() -> anyhow::Result<()> {
+    let series = [
+        (r#"weir_cluster_brokers{namespace="a",weir_cluster="x",pod="x-broker-0"}"#, [3, 3]),
+        (r#"weir_cluster_brokers{namespace="a",weir_cluster="x",pod="x-broker-1"}"#, [3, 3]),
+        (
+            r#"weir_operator_condition{kind="StreamCluster",resource_namespace="a",name="y",type="Ready",status="False"}"#,
+            [1, 1],
+        ),
+    ];
+    assert_eq!(shown("overview: Missing brokers", &series)?[0]["values"][0][1], "1");
+    assert_eq!(shown("overview: Clusters down", &series)?[0]["values"][0][1], "1");
     Ok(())
 }
 

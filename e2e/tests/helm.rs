@@ -1,5 +1,6 @@
-//! How the resource definitions are installed, upgraded and kept, with Helm 3, Helm 4 and kubectl
-//! against an API server alone. The test runs the Jobs of hooks in place of a node.
+//! How the resource definitions are installed, upgraded and kept, and how an uninstallation fails,
+//! with Helm 3, Helm 4 and kubectl against an API server alone. The tests run the Jobs of hooks in
+//! place of a node.
 
 use anyhow::{Context as _, ensure};
 use k8s_openapi::api::batch::v1::Job;
@@ -29,6 +30,50 @@ async fn definitions_follow_the_chart_and_are_never_removed() -> anyhow::Result<
         installation_over_earlier_definitions(&session).await.context(helm)?;
     }
     without_a_release(&Session { server: &server, helm: "helm" }).await
+}
+
+#[tokio::test]
+#[ignore = "needs kube-apiserver, etcd, Helm 3 and Helm 4: make e2e"]
+async fn an_uninstallation_that_fails_stops_no_operator() -> anyhow::Result<()> {
+    let home = std::env::temp_dir().join(format!("weir-uninstall-{}", std::process::id()));
+    let server = ApiServer::start(&tool(""), home).await?;
+    for helm in ["helm", "helm4"] {
+        let session = Session { server: &server, helm };
+        job_of_an_earlier_installation(&session).await.context(helm)?;
+        protected_cluster(&session).await.context(helm)?;
+    }
+    Ok(())
+}
+
+async fn job_of_an_earlier_installation(s: &Session<'_>) -> anyhow::Result<()> {
+    s.helm("install weir $NEW --create-namespace").await?;
+    // Nothing runs the Job, as if its image were missing. Creation times have whole seconds.
+    let timed_out = s.shell("helm -n weir uninstall weir --timeout 2s").await;
+    ensure!(timed_out.is_err(), "Helm has not waited for the Job");
+    s.shell("helm -n weir uninstall weir --no-hooks; helm -n weir install weir $NEW").await?;
+
+    let jobs: Api<Job> = Api::namespaced(s.server.client.clone(), NAMESPACE);
+    let refusal = s.run(&jobs, &jobs.get("weir-retire").await?).await?;
+    ensure!(refusal.contains("delete the Job"), "{refusal}");
+    assert_eq!(s.operators().await?, "2");
+
+    s.shell("kubectl -n weir delete job weir-retire").await?;
+    s.remove_everything().await
+}
+
+async fn protected_cluster(s: &Session<'_>) -> anyhow::Result<()> {
+    s.helm("install weir $NEW --set deletionProtection=true").await?;
+    let refused = s.helm("uninstall weir").await.expect_err("it is protected");
+    ensure!(format!("{refused:#}").contains("StreamCluster default is protected"), "{refused:#}");
+    assert_eq!(s.operators().await?, "2");
+    s.shell("kubectl get validatingadmissionpolicy weir-deletion-protection").await?;
+
+    s.helm("rollback weir 1").await?;
+    s.helm("upgrade weir $NEW --reuse-values").await?;
+    s.helm("uninstall weir").await.expect_err("it is still protected");
+    s.shell("kubectl -n weir annotate streamcluster default weir.dev/allow-deletion=true").await?;
+    assert_eq!(s.helm("uninstall weir").await?, ["weir-retire"]);
+    s.remove_everything().await
 }
 
 async fn first_installation(s: &Session<'_>) -> anyhow::Result<()> {
@@ -111,28 +156,30 @@ impl Session<'_> {
         Ok(String::from_utf8(done.stdout)?)
     }
 
-    /// Runs Helm, and the Jobs that it starts.
+    /// Runs Helm, and the Jobs that it starts. An error includes the refusals of Jobs.
     async fn helm(&self, arguments: &str) -> anyhow::Result<Hooks> {
         let jobs: Api<Job> = Api::namespaced(self.server.client.clone(), NAMESPACE);
         let command = format!("helm -n {NAMESPACE} {arguments}");
         let mut helm = std::pin::pin!(self.shell(&command));
         let mut hooks = Hooks::new();
+        let mut refusals = String::new();
         loop {
             tokio::select! {
-                done = &mut helm => return done.map(|_| hooks),
+                done = &mut helm => return done.map(|_| hooks).context(refusals),
                 () = tokio::time::sleep(Duration::from_millis(100)) => {}
             }
             for job in jobs.list(&ListParams::default()).await? {
-                if !hooks.contains(&job.name_any()) {
-                    self.run(&jobs, &job).await?;
+                if job.status.as_ref().is_none_or(|status| status.start_time.is_none()) {
+                    refusals += &self.run(&jobs, &job).await?;
                     hooks.push(job.name_any());
                 }
             }
         }
     }
 
-    /// Runs the program of a Job with the permissions of its ServiceAccount, and completes the Job.
-    async fn run(&self, jobs: &Api<Job>, job: &Job) -> anyhow::Result<()> {
+    /// Runs the program of a Job with the permissions of its ServiceAccount, and ends the Job. Returns
+    /// its messages if the Job's policy takes its exit code for a refusal.
+    async fn run(&self, jobs: &Api<Job>, job: &Job) -> anyhow::Result<String> {
         let pod = job.spec.clone().and_then(|spec| spec.template.spec).context("a pod")?;
         let account = pod.service_account_name.context("an account")?;
         Api::<ServiceAccount>::namespaced(self.server.client.clone(), NAMESPACE)
@@ -152,15 +199,28 @@ impl Session<'_> {
             command.env(&variable.name, variable.value.as_deref().unwrap_or(NAMESPACE));
         }
         let done = command.env("KUBECONFIG", file).output().await?;
-        ensure!(done.status.success(), "{account}: {}", String::from_utf8_lossy(&done.stderr));
+        let messages = String::from_utf8(done.stderr)?;
+        let refusal_codes = &json!(job.spec)["podFailurePolicy"]["rules"][0]["onExitCodes"];
+        let is_refused = refusal_codes["values"] == json!([done.status.code()]);
+        ensure!(done.status.success() || is_refused, "{account}: {messages}");
 
         let now = &job.metadata.creation_timestamp;
         let conditions =
-            ["SuccessCriteriaMet", "Complete"].map(|kind| json!({"type": kind, "status": "True"}));
-        let status = json!({"status": {"startTime": now, "completionTime": now, "succeeded": 1,
-            "conditions": conditions}});
-        jobs.patch_status(&job.name_any(), &PatchParams::default(), &Patch::Merge(status)).await?;
-        Ok(())
+            |kinds: [&str; 2]| kinds.map(|kind| json!({"type": kind, "status": "True"}));
+        let status = if is_refused {
+            json!({"startTime": now, "failed": 1, "conditions": conditions(["FailureTarget", "Failed"])})
+        } else {
+            json!({"startTime": now, "completionTime": now, "succeeded": 1,
+                "conditions": conditions(["SuccessCriteriaMet", "Complete"])})
+        };
+        let status = Patch::Merge(json!({"status": status}));
+        jobs.patch_status(&job.name_any(), &PatchParams::default(), &status).await?;
+        Ok(if is_refused { messages } else { String::new() })
+    }
+
+    async fn operators(&self) -> anyhow::Result<String> {
+        self.shell("kubectl -n weir get deployment weir-operator -o jsonpath={.spec.replicas}")
+            .await
     }
 
     /// Returns the label `team` in the pod template of the default cluster, a field since 0.2.0.

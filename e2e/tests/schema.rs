@@ -3,7 +3,7 @@
 
 use anyhow::Context as _;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{Patch, PatchParams, PostParams};
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams, PostParams};
 use kube::runtime::wait::{await_condition, conditions};
 use kube::{Api, ResourceExt as _};
 use serde_json::{Value, json};
@@ -70,6 +70,7 @@ async fn definitions_refuse_invalid_resources_and_have_columns_and_descriptions(
     println!("{} invalid resources refused", invalid::cases().len());
     queues(&server).await?;
     security(&server).await?;
+    refused_changes_can_be_taken_back(&server).await?;
     scaled(&server).await?;
     columns(&server).await?;
     volume_is_injected(&server).await?;
@@ -152,6 +153,42 @@ async fn volume_is_injected(server: &ApiServer) -> anyhow::Result<()> {
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     anyhow::bail!("the pod has no volume: {created}")
+}
+
+/// Rules compare a change with what the operator has applied, which a status stands in for here.
+async fn refused_changes_can_be_taken_back(server: &ApiServer) -> anyhow::Result<()> {
+    let now = "2027-01-01T00:00:00Z";
+    let not_found = json!([{"type": "Ready", "status": "False", "reason": "ClusterNotFound",
+        "message": "", "lastTransitionTime": now}]);
+    let partitions = [json!({"partitions": 20}), json!({"partitions": 2})];
+    let moved = json!({"clusterRef": {"name": "other"}});
+    let policy = [json!({"rules": []}), moved.clone()];
+    let user = [json!({}), moved];
+
+    let cases = [
+        ("Topic", &partitions, json!({"measuredAt": now, "appliedPartitions": 2}), true),
+        ("Topic", &partitions, json!({"measuredAt": now, "appliedPartitions": 3}), false),
+        ("Topic", &partitions, json!({"measuredAt": now}), false), // as version 0.3.0 wrote it
+        ("Topic", &partitions, json!({}), true),
+        ("AccessPolicy", &policy, json!({}), true),
+        ("AccessPolicy", &policy, json!({"appliedGeneration": 1}), false),
+        ("StreamUser", &user, json!({}), true),
+        ("StreamUser", &user, json!({"secret": "a"}), false),
+    ];
+    for (at, (kind, [spec, change], mut status, is_accepted)) in cases.into_iter().enumerate() {
+        let name = format!("undone-{at}");
+        let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("weir.dev", "v1alpha1", kind));
+        let api = Api::namespaced_with(server.client.clone(), "default", &resource);
+        let object = DynamicObject::new(&name, &resource).data(json!({"spec": spec}));
+        api.create(&PostParams::default(), &object).await?;
+
+        status["conditions"] = not_found.clone();
+        let parameters = PatchParams::default();
+        api.patch_status(&name, &parameters, &Patch::Merge(json!({"status": status}))).await?;
+        let changed = api.patch(&name, &parameters, &Patch::Merge(json!({"spec": change}))).await;
+        assert_eq!(changed.is_ok(), is_accepted, "{kind} with {status}: {changed:?}");
+    }
+    Ok(())
 }
 
 /// `kubectl scale` changes the spec, within what the rules allow.

@@ -1,6 +1,7 @@
 //! Clients, caches and settings that all reconcilers share.
 
 use crate::brokers::Brokers;
+use crate::events::Recorder;
 use crate::reason::{Blocked, Reason};
 use crate::recent::Recent;
 use crate::secrets::Secrets;
@@ -10,7 +11,7 @@ use crate::verifiers::Verifiers;
 use crate::watched::Namespaces;
 use k8s_openapi::api::core::v1::{ObjectReference, Secret};
 use kube::Client;
-use kube::runtime::events::{Event, EventType, Recorder};
+use kube::runtime::events::{Event, EventType};
 use kube::runtime::reflector::Store;
 use std::sync::{Arc, OnceLock};
 use weir_crds::StreamCluster;

@@ -1,7 +1,8 @@
 //! Readiness and metrics of this replica. It is ready while the API server responds and, if it
-//! leads, once its caches hold all resources. Metrics cover the duration of reconciliations and the
-//! numbers of resources that are ready or wait.
+//! leads, once its caches hold all resources. Metrics cover the duration of reconciliations, the
+//! numbers of resources that are ready or wait, and the conditions of each resource.
 
+use crate::conditions::holds;
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::Client;
@@ -18,19 +19,30 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// The API server counts as reachable for this long after a response, so that two probes may fail.
 const REACHED_FOR: Duration = Duration::from_secs(20);
 
-/// Numbers of resources of one kind.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Count {
-    /// Resources that are ready.
-    pub ready: i64,
-    /// Resources that are not ready.
-    pub others: i64,
-    /// Resources that wait for a reconciliation, ready or not.
+/// A hibernation or a standby is no fault, so resources with these reasons are not counted.
+const ASLEEP: [Reason; 4] =
+    [Reason::Hibernating, Reason::Hibernated, Reason::ClusterHibernated, Reason::ClusterStandby];
+
+/// What the metrics show of a resource.
+pub struct ResourceState {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// The conditions that this operator has written.
+    pub conditions: Vec<Condition>,
+}
+
+/// The resources of one kind.
+pub struct Resources {
+    /// All of them.
+    pub all: Vec<ResourceState>,
+    /// Number of those that wait for a reconciliation, ready or not.
     pub waiting: i64,
 }
 
-/// Counts the resources of a kind.
-pub type Counted = Box<dyn Fn() -> Count + Send>;
+/// Lists the resources of a kind.
+pub type Lister = Box<dyn Fn() -> Resources + Send>;
 
 /// Lists the namespace and the name of each StreamCluster, and whether it is hibernated.
 pub type Hibernations = Box<dyn Fn() -> Vec<([String; 2], bool)> + Send>;
@@ -43,7 +55,7 @@ pub struct Health {
     reached: Mutex<Option<Instant>>,
     leads: AtomicBool,
     has_seen_all: AtomicBool,
-    counts: Mutex<Vec<(&'static str, Counted)>>,
+    listers: Mutex<Vec<(&'static str, Lister)>>,
     hibernations: Mutex<Option<Hibernations>>,
     registry: Registry,
     /// by kind and outcome
@@ -57,6 +69,7 @@ pub struct Health {
     resources: IntGaugeVec,
     waiting: IntGaugeVec,
     hibernated: IntGaugeVec,
+    conditions: IntGaugeVec,
 }
 
 impl Default for Health {
@@ -96,6 +109,13 @@ impl Default for Health {
             "1 for a StreamCluster that is hibernated, at the leader",
             &["cluster_namespace", "cluster"],
         );
+        let conditions = gauges(
+            "weir_operator_condition",
+            "1 for each condition of a StreamCluster, and for those of other resources that have the \
+             type Ready or need action, at the leader; needs_action is true if the runbook has a section for \
+             its reason",
+            &["kind", "resource_namespace", "name", "type", "status", "reason", "needs_action"],
+        );
         let leader = IntGauge::new("weir_operator_leader", "1 at the replica that leads")
             .expect("a valid name");
         let ready =
@@ -114,12 +134,13 @@ impl Default for Health {
         register(Box::new(resources.clone()));
         register(Box::new(waiting.clone()));
         register(Box::new(hibernated.clone()));
+        register(Box::new(conditions.clone()));
         Self {
             descriptions,
             reached: Mutex::default(),
             leads: AtomicBool::default(),
             has_seen_all: AtomicBool::default(),
-            counts: Mutex::default(),
+            listers: Mutex::default(),
             hibernations: Mutex::default(),
             registry,
             reconcile_seconds,
@@ -130,6 +151,7 @@ impl Default for Health {
             resources,
             waiting,
             hibernated,
+            conditions,
         }
     }
 }
@@ -141,7 +163,7 @@ impl Drop for Leading<'_> {
     fn drop(&mut self) {
         self.0.leads.store(false, Ordering::Relaxed);
         self.0.has_seen_all.store(false, Ordering::Relaxed);
-        self.0.counts.lock().clear();
+        self.0.listers.lock().clear();
         self.0.hibernations.lock().take();
         self.0.leader.set(0);
     }
@@ -178,10 +200,10 @@ impl Health {
         Running { health: self, kind, begun: Instant::now() }
     }
 
-    /// Marks this replica as the leader until the result is dropped. `counts` has a function for
-    /// each kind that counts its resources.
-    pub fn lead(&self, counts: Vec<(&'static str, Counted)>) -> Leading<'_> {
-        *self.counts.lock() = counts;
+    /// Marks this replica as the leader until the result is dropped. `listers` has one entry for
+    /// each kind.
+    pub fn lead(&self, listers: Vec<(&'static str, Lister)>) -> Leading<'_> {
+        *self.listers.lock() = listers;
         self.leads.store(true, Ordering::Relaxed);
         self.leader.set(1);
         Leading(self)
@@ -223,37 +245,53 @@ impl Health {
         self.ready.set(i64::from(self.why_not_ready(Instant::now()).is_none()));
         self.resources.reset();
         self.waiting.reset();
-        for (kind, count) in &*self.counts.lock() {
-            let Count { ready, others, waiting } = count();
-            self.resources.with_label_values(&[*kind, "true"]).set(ready);
-            self.resources.with_label_values(&[*kind, "false"]).set(others);
+        self.conditions.reset();
+        for (kind, list) in &*self.listers.lock() {
+            let Resources { all, waiting } = list();
             self.waiting.with_label_values(&[kind]).set(waiting);
+            self.count_ready(kind, &all);
+            all.iter().for_each(|resource| self.export_conditions(kind, resource));
         }
+
         self.hibernated.reset();
         for (labels, holds) in self.hibernations.lock().iter().flat_map(|list| list()) {
             self.hibernated.with_label_values(&labels).set(i64::from(holds));
         }
         prometheus::TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
     }
-}
 
-/// Counts resources by their condition `Ready`. A hibernation or a standby is no fault, so its
-/// resources are left out.
-pub fn by_ready<'a>(conditions: impl Iterator<Item = &'a [Condition]>, waiting: i64) -> Count {
-    let asleep = [
-        Reason::Hibernating,
-        Reason::Hibernated,
-        Reason::ClusterHibernated,
-        Reason::ClusterStandby,
-    ];
-    let is_asleep = |c: &Condition| asleep.iter().any(|reason| reason.name() == c.reason);
-    let awake = conditions.filter(|list| !list.iter().any(is_asleep));
-    awake.fold(Count { waiting, ..Count::default() }, |count, list| match crate::conditions::holds(
-        list, "Ready",
-    ) {
-        true => Count { ready: count.ready + 1, ..count },
-        false => Count { others: count.others + 1, ..count },
-    })
+    fn count_ready(&self, kind: &str, all: &[ResourceState]) {
+        let ready = self.resources.with_label_values(&[kind, "true"]);
+        let others = self.resources.with_label_values(&[kind, "false"]);
+        let is_asleep = |c: &Condition| ASLEEP.iter().any(|reason| reason.name() == c.reason);
+        for ResourceState { conditions, .. } in all {
+            if !conditions.iter().any(is_asleep) {
+                if holds(conditions, "Ready") { ready.inc() } else { others.inc() }
+            }
+        }
+    }
+
+    fn export_conditions(&self, kind: &str, resource: &ResourceState) {
+        let ResourceState { namespace, name, conditions } = resource;
+        let export = |type_: &str, status: &str, reason: &str, needs_action: bool| {
+            let needs_action = if needs_action { "true" } else { "false" };
+            let labels = [kind, namespace, name, type_, status, reason, needs_action];
+            self.conditions.with_label_values(&labels).set(1);
+        };
+
+        for Condition { type_, status, reason, .. } in conditions {
+            let known = Reason::ALL.iter().find(|known| known.name() == reason);
+            let needs_action = known.is_some_and(|known| known.section().is_some());
+            // There may be thousands of the other kinds, so a healthy one has a single series.
+            if kind == "StreamCluster" || type_ == "Ready" || needs_action {
+                export(type_, status, reason, needs_action);
+            }
+        }
+        // A resource whose status cannot be written must not be missing from the alerts.
+        if conditions.iter().all(|condition| condition.type_ != "Ready") {
+            export("Ready", "Unknown", "", true);
+        }
+    }
 }
 
 /// Probes the API server periodically. It never returns.
@@ -270,6 +308,41 @@ pub async fn probe_api_server(client: Client, health: std::sync::Arc<Health>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::conditions::{ConditionUpdate, merge};
+
+    fn topics() -> Resources {
+        let topic = |name: &str, reason: Option<Reason>| {
+            let ready = reason.map(|r| ConditionUpdate::new("Ready", r == Reason::Serving, r, ""));
+            let conditions = merge(&[], Vec::from_iter(ready), None, Default::default());
+            ResourceState { namespace: "shop".into(), name: name.into(), conditions }
+        };
+        let mut all = Vec::from(["a", "b", "c"].map(|name| topic(name, Some(Reason::Serving))));
+        all.push(topic("large", Some(Reason::TooFewBrokers)));
+        all.push(topic("asleep", Some(Reason::ClusterHibernated)));
+        all.push(topic("new", None));
+        Resources { all, waiting: 1 }
+    }
+
+    #[test]
+    fn each_resource_has_its_conditions_and_one_without_a_status_is_not_ready() {
+        let health = Health::default();
+        let _leading = health.lead(vec![("Topic", Box::new(topics))]);
+
+        let text = health.metrics();
+        for (name, needs_action, reason, status) in [
+            ("a", false, "Serving", "True"),
+            ("large", true, "TooFewBrokers", "False"),
+            ("asleep", false, "ClusterHibernated", "False"),
+            ("new", true, "", "Unknown"),
+        ] {
+            let line = format!(
+                "weir_operator_condition{{kind=\"Topic\",name=\"{name}\",\
+                 needs_action=\"{needs_action}\",reason=\"{reason}\",resource_namespace=\"shop\",\
+                 status=\"{status}\",type=\"Ready\"}} 1"
+            );
+            assert!(text.lines().any(|l| l == line), "{line} is not in {text}");
+        }
+    }
 
     #[test]
     fn reconciliations_are_counted_until_they_end_or_are_cancelled() {
@@ -299,8 +372,7 @@ mod tests {
         assert!(health.why_not_ready(at(21)).is_some());
         health.has_reached(at(30));
         {
-            let _leading = health
-                .lead(vec![("Topic", Box::new(|| Count { ready: 3, others: 2, waiting: 1 }))]);
+            let _leading = health.lead(vec![("Topic", Box::new(topics))]);
             assert_eq!(health.why_not_ready(at(30)), Some("the resources are still being read"));
             health.has_seen_all();
             assert_eq!(health.why_not_ready(at(30)), None);

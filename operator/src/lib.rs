@@ -14,6 +14,7 @@ pub mod context;
 pub mod declared;
 mod deferred;
 pub mod definitions;
+pub mod events;
 pub mod exchange;
 pub mod fence;
 pub mod health;

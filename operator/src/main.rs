@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use clap::Parser;
 use kube::Api;
-use kube::runtime::events::{Recorder, Reporter};
+use kube::runtime::events::Reporter;
 use kube_lease_manager::LeaseManagerBuilder;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -11,9 +11,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use weir_operator::context::{Context, MANAGER, Settings};
+use weir_operator::events::Recorder;
 use weir_operator::health::{self, Health};
 use weir_operator::watched::Namespaces;
-use weir_operator::{fence, serve};
+use weir_operator::{fence, retire, serve};
 use weir_proto::log_filter;
 use weir_proto::names;
 use weir_tls::listen;
@@ -57,6 +58,13 @@ struct Options {
     /// and exit.
     #[arg(long, value_parser = names::part)]
     retire: Option<String>,
+    /// With `--retire`: the Job that runs it. A Deployment that is newer than the Job is kept.
+    #[arg(long, env = "WEIR_RETIRE_JOB", value_parser = names::part)]
+    retire_job: Option<String>,
+    /// With `--retire`: keep the operator unless this StreamCluster has the annotation
+    /// `weir.dev/allow-deletion=true`.
+    #[arg(long, env = "WEIR_PROTECTED_CLUSTER", value_parser = names::part)]
+    protected_cluster: Option<String>,
     /// Create or update the resource definitions of this version, and exit.
     #[arg(long, conflicts_with = "retire")]
     apply_definitions: bool,
@@ -107,6 +115,9 @@ impl OpenShift {
 /// Time within which the task of the lease library releases the lease at shutdown.
 const RELEASE: Duration = Duration::from_secs(1);
 
+/// Exit code of a refused `--retire`, at which the chart's Job fails without further attempts.
+const REFUSED: u8 = 77;
+
 fn main() -> ExitCode {
     let options = Options::parse();
     options.log.start(log_filter::from_env());
@@ -115,7 +126,11 @@ fn main() -> ExitCode {
         weir_stderr::output::error(format_args!("Error: {error:?}"));
     }
     weir_stderr::flush();
-    if done.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    match done {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) if error.is::<retire::Refusal>() => ExitCode::from(REFUSED),
+        Err(_) => ExitCode::FAILURE,
+    }
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -128,8 +143,15 @@ async fn run(options: Options) -> anyhow::Result<()> {
     }
     if let Some(deployment) = &options.retire {
         let watched = Namespaces::new(&options.watch_namespaces);
-        return weir_operator::retire::retire(client, &options.namespace, deployment, &watched)
-            .await;
+        let request = retire::Request {
+            namespace: &options.namespace,
+            deployment,
+            job: options.retire_job.as_deref(),
+            protected_cluster: options.protected_cluster.as_deref(),
+        };
+        let mut terminate = signal(SignalKind::terminate())?;
+        let stop = async { _ = terminate.recv().await };
+        return retire::retire(client, request, &watched, stop).await;
     }
     let given = options.metrics_listen;
     let address = if options.dual_stack { listen::dual_stack(given) } else { given };

@@ -134,9 +134,8 @@ async fn release_of_kind<K: Declared>(
 
     if !released.is_empty() {
         context.brokers.forget(&address);
-        let action = format!("Release-{}", weir_proto::now_ms()); // or events become one series
         let note = note(&K::kind(&()), &released);
-        context.event(&cluster.object_ref(&()), Reason::Retained, &action, note).await;
+        context.event(&cluster.object_ref(&()), Reason::Retained, "Release", note).await;
     }
     Ok(())
 }

@@ -3,9 +3,10 @@
 
 use crate::cluster::build::watch_label;
 use crate::cluster::names::CLUSTER_LABEL;
+use crate::conditions::own;
 use crate::context::Context;
 use crate::declared::{Declared, DeclaredStatus as _};
-use crate::health::{Counted, Health, by_ready};
+use crate::health::{Health, Lister, ResourceState, Resources};
 use crate::waiting::Begun;
 use crate::watched::Namespaced;
 use crate::{cluster, declared, upkeep};
@@ -83,14 +84,21 @@ impl<K: Resource<DynamicType = ()> + Clone + Send + Sync + 'static> Measured<K> 
         result
     }
 
-    /// Returns a function that counts the resources that are ready, and those that wait.
-    fn counted(self: &Arc<Self>, conditions: fn(&K) -> &[Condition]) -> (&'static str, Counted) {
-        let measured = self.clone();
-        let count = move || {
-            let Self { store, begun, .. } = &*measured;
-            by_ready(store.state().iter().map(|object| conditions(object)), begun.waiting(store))
+    /// Returns a function that lists the resources for the metrics.
+    fn lister(self: &Arc<Self>, conditions: fn(&K) -> &[Condition]) -> (&'static str, Lister) {
+        let state = move |object: Arc<K>| ResourceState {
+            namespace: object.namespace().unwrap_or_default(),
+            name: object.name_any(),
+            conditions: own(conditions(&object)),
         };
-        (self.kind, Box::new(count))
+
+        let measured = self.clone();
+        let list = move || {
+            let Self { store, begun, .. } = &*measured;
+            let all = store.state().into_iter().map(state).collect();
+            Resources { all, waiting: begun.waiting(store) }
+        };
+        (self.kind, Box::new(list))
     }
 }
 
@@ -200,13 +208,13 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
         run_declared::<AccessPolicy>("AccessPolicy", &context, &health);
     let (measured_users, users) = run_declared::<StreamUser>("StreamUser", &context, &health);
     let _leading = health.lead(vec![
-        measured_clusters.counted(|x| x.status.as_ref().map_or(&[], |s| &s.conditions)),
-        measured_topics.counted(conditions),
-        measured_subscriptions.counted(conditions),
-        measured_exchanges.counted(conditions),
-        measured_queue_policies.counted(conditions),
-        measured_policies.counted(conditions),
-        measured_users.counted(conditions),
+        measured_clusters.lister(|x| x.status.as_ref().map_or(&[], |s| &s.conditions)),
+        measured_topics.lister(conditions),
+        measured_subscriptions.lister(conditions),
+        measured_exchanges.lister(conditions),
+        measured_queue_policies.lister(conditions),
+        measured_policies.lister(conditions),
+        measured_users.lister(conditions),
     ]);
     let all = cluster_store.clone();
     let hibernation = |c: Arc<StreamCluster>| {

@@ -98,6 +98,7 @@ impl Declared for Topic {
         let sizes =
             partitions.iter().filter_map(|p| snapshot.statuses.get(&p.group)).map(|s| s.log_bytes);
         let status = TopicStatus {
+            applied_partitions: Some(applied.spec.partitions),
             replicas: Some(applied.spec.replicas),
             leaderless: Some(leaderless as u32),
             under_replicated: Some(behind as u32),

@@ -83,8 +83,7 @@ async fn delete<K: Declared>(
     let request = v1::DeleteRequest { name, owner_uid: uid.to_owned(), release };
     brokers.call_at(&address, &address, |to| K::delete(to, request)).await?;
     brokers.forget(&address);
-    let action = format!("Delete-{uid}"); // otherwise the events become one series
-    context.event(&cluster.object_ref(&()), Reason::Withdrawn, &action, note).await;
+    context.event(&cluster.object_ref(&()), Reason::Withdrawn, "Delete", note).await;
     Ok(())
 }
 

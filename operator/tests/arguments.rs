@@ -19,6 +19,8 @@ fn each_invalid_value_of_an_option_is_refused_with_a_valid_example() {
         "--service-account",
         "--domain",
         "--retire",
+        "--retire-job",
+        "--protected-cluster",
     ]
     .map(|o| (o, NAMES));
     operator.refuses_wrong_values(&taken, &[ends]);

@@ -43,7 +43,7 @@ spec:
               clusterRef:
                 description: |-
                   StreamCluster at which the user signs in. Default: the one named `default` in the user's
-                  namespace. Cannot change.
+                  namespace. It can change only while that cluster has never been found.
                 nullable: true
                 properties:
                   name:
@@ -112,9 +112,6 @@ spec:
                 - secretRef
                 type: object
             type: object
-            x-kubernetes-validations:
-            - message: 'clusterRef cannot change: create a new user'
-              rule: has(self.clusterRef) == has(oldSelf.clusterRef) && (!has(self.clusterRef) || self.clusterRef == oldSelf.clusterRef)
           status:
             default:
               observedGeneration: -1
@@ -182,6 +179,10 @@ spec:
         - spec
         title: StreamUser
         type: object
+        x-kubernetes-validations:
+        - fieldPath: .spec.clusterRef
+          message: 'clusterRef cannot change unless its cluster was never found: create a new user'
+          rule: has(self.spec.clusterRef) == has(oldSelf.spec.clusterRef) && (!has(self.spec.clusterRef) || self.spec.clusterRef == oldSelf.spec.clusterRef) || has(oldSelf.status) && !has(oldSelf.status.secret) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ClusterNotFound')
     served: true
     storage: true
     subresources:

@@ -35,6 +35,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.appliedPartitions
+      name: Applied partitions
+      priority: 1
+      type: integer
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -44,7 +48,8 @@ spec:
             description: |-
               A stream of records in partitions, each replicated on several brokers.
 
-              Publish to it as `namespace/name`, or by its name alone in the namespace `default`.
+              Publish to it as `namespace/name`. A name alone belongs to the namespace of the client's
+              identity, such as its ServiceAccount.
             properties:
               cleanup:
                 description: 'How records are removed: by retention (the default), by compaction, or by both.'
@@ -179,9 +184,6 @@ spec:
                 maximum: 10000.0
                 minimum: 1.0
                 type: integer
-                x-kubernetes-validations:
-                - message: 'partitions can grow, never shrink: records would be lost'
-                  rule: self >= oldSelf
               replicas:
                 description: |-
                   Replicas of each partition, on different brokers: 1, 3, 5 or 7. With 3 replicas a partition
@@ -291,6 +293,11 @@ spec:
             description: Observed state of a topic.
             nullable: true
             properties:
+              appliedPartitions:
+                description: Number of partitions that the topic has in the brokers.
+                minimum: 0.0
+                nullable: true
+                type: integer
               conditions:
                 default: []
                 description: '`Ready`: the topic accepts records. `Degraded`: a partition lacks a leader or a replica.'
@@ -392,6 +399,9 @@ spec:
         - fieldPath: .spec.clusterRef
           message: 'clusterRef cannot change unless its cluster was never found: create a new topic and move its consumers'
           rule: has(self.spec.clusterRef) == has(oldSelf.spec.clusterRef) && (!has(self.spec.clusterRef) || self.spec.clusterRef == oldSelf.spec.clusterRef) || has(oldSelf.status) && !has(oldSelf.status.measuredAt) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ClusterNotFound')
+        - fieldPath: .spec.partitions
+          message: 'partitions can grow, never shrink: records would be lost'
+          rule: 'self.spec.partitions >= oldSelf.spec.partitions || has(oldSelf.status) && (has(oldSelf.status.appliedPartitions) ? self.spec.partitions >= oldSelf.status.appliedPartitions : has(oldSelf.status.conditions) && !has(oldSelf.status.measuredAt))'
     served: true
     storage: true
     subresources:

@@ -2571,7 +2571,7 @@ data:
        "gridPos": {
         "x": 0,
         "y": 0,
-        "w": 4,
+        "w": 3,
         "h": 4
        },
        "fieldConfig": {
@@ -2630,18 +2630,92 @@ data:
        ]
       },
       {
-       "id": 1,
+       "id": 38,
        "type": "stat",
-       "title": "Leaderless partitions",
-       "description": "Partitions that take no records now, at the broker of each cluster that has most of them. Anything but 0 needs attention.",
+       "title": "Missing brokers",
+       "description": "Brokers of the metadata that Prometheus does not reach. Some are missing during a roll.",
        "datasource": {
         "type": "prometheus",
         "uid": "${datasource}"
        },
        "gridPos": {
-        "x": 4,
+        "x": 3,
         "y": 0,
-        "w": 5,
+        "w": 3,
+        "h": 4
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "thresholds": {
+          "mode": "absolute",
+          "steps": [
+           {
+            "color": "green",
+            "value": null
+           },
+           {
+            "color": "orange",
+            "value": 1
+           }
+          ]
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
+        },
+        "overrides": []
+       },
+       "options": {
+        "reduceOptions": {
+         "calcs": [
+          "lastNotNull"
+         ],
+         "fields": "",
+         "values": false
+        },
+        "colorMode": "value",
+        "graphMode": "none",
+        "textMode": "auto",
+        "justifyMode": "auto",
+        "orientation": "auto"
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(clamp_min(min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[15m]), \"weir_cluster\", \"$1\", \"pod\", \"(.+)-broker-[0-9]+\")) - (count by (namespace, weir_cluster) (label_replace(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}, \"weir_cluster\", \"$1\", \"pod\", \"(.+)-broker-[0-9]+\")) or 0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[15m]), \"weir_cluster\", \"$1\", \"pod\", \"(.+)-broker-[0-9]+\"))), 0) unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1 or (last_over_time(weir_operator_cluster_hibernated[20m]) unless on (cluster_namespace, cluster) weir_operator_cluster_hibernated) and on () (weir_operator_leader + weir_operator_ready == 2), \"namespace\", \"$1\", \"cluster_namespace\", \"(.+)\"), \"weir_cluster\", \"$1\", \"cluster\", \"(.+)\"))",
+         "legendFormat": "",
+         "instant": true,
+         "range": false
+        }
+       ]
+      },
+      {
+       "id": 39,
+       "type": "stat",
+       "title": "Clusters down",
+       "description": "Clusters of which Prometheus reaches no broker, unless they are hibernated or deleted.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 6,
+        "y": 0,
+        "w": 3,
         "h": 4
        },
        "fieldConfig": {
@@ -2696,7 +2770,81 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum(max by (namespace, weir_cluster) (weir_partitions_leaderless{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}))",
+         "expr": "sum(0 * count by (namespace, weir_cluster) (label_replace(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}, \"weir_cluster\", \"$1\", \"pod\", \"(.+)-broker-[0-9]+\")) or max by (namespace, weir_cluster) (label_replace(label_replace(weir_operator_condition{kind=\"StreamCluster\", type=\"Ready\", status!=\"True\", reason!~\"Hibernating|Hibernated\", resource_namespace=~\"$namespace\", name=~\"$cluster\"},\"namespace\", \"$1\", \"resource_namespace\", \"(.+)\"), \"weir_cluster\", \"$1\", \"name\", \"(.+)\")) or (0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}[15m]), \"weir_cluster\", \"$1\", \"pod\", \"(.+)-broker-[0-9]+\")) + 1 unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1 or (last_over_time(weir_operator_cluster_hibernated[20m]) unless on (cluster_namespace, cluster) weir_operator_cluster_hibernated) and on () (weir_operator_leader + weir_operator_ready == 2), \"namespace\", \"$1\", \"cluster_namespace\", \"(.+)\"), \"weir_cluster\", \"$1\", \"cluster\", \"(.+)\")))",
+         "legendFormat": "",
+         "instant": true,
+         "range": false
+        }
+       ]
+      },
+      {
+       "id": 1,
+       "type": "stat",
+       "title": "Leaderless partitions",
+       "description": "Partitions that take no records now, at the broker of each cluster that has most of them. A broker that is cut off from a majority is not counted.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 9,
+        "y": 0,
+        "w": 4,
+        "h": 4
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "thresholds": {
+          "mode": "absolute",
+          "steps": [
+           {
+            "color": "green",
+            "value": null
+           },
+           {
+            "color": "red",
+            "value": 1
+           }
+          ]
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          }
+         ]
+        },
+        "overrides": []
+       },
+       "options": {
+        "reduceOptions": {
+         "calcs": [
+          "lastNotNull"
+         ],
+         "fields": "",
+         "values": false
+        },
+        "colorMode": "value",
+        "graphMode": "none",
+        "textMode": "auto",
+        "justifyMode": "auto",
+        "orientation": "auto"
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum(max by (namespace, weir_cluster) (weir_partitions_leaderless{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"} unless on (job, instance) (label_replace(weir_in_majority == 0, \"weir_cluster\", \"$1\", \"pod\", \"(.+)-broker-[0-9]+\") and on (namespace, weir_cluster) label_replace(weir_in_majority == 1, \"weir_cluster\", \"$1\", \"pod\", \"(.+)-broker-[0-9]+\"))))",
          "legendFormat": "",
          "instant": true,
          "range": false
@@ -2713,9 +2861,9 @@ data:
         "uid": "${datasource}"
        },
        "gridPos": {
-        "x": 9,
+        "x": 13,
         "y": 0,
-        "w": 6,
+        "w": 5,
         "h": 4
        },
        "fieldConfig": {
@@ -2729,7 +2877,7 @@ data:
             "value": null
            },
            {
-            "color": "red",
+            "color": "orange",
             "value": 1
            }
           ]
@@ -2787,9 +2935,9 @@ data:
         "uid": "${datasource}"
        },
        "gridPos": {
-        "x": 15,
+        "x": 18,
         "y": 0,
-        "w": 4,
+        "w": 3,
         "h": 4
        },
        "fieldConfig": {
@@ -2857,9 +3005,9 @@ data:
         "uid": "${datasource}"
        },
        "gridPos": {
-        "x": 19,
+        "x": 21,
         "y": 0,
-        "w": 5,
+        "w": 3,
         "h": 4
        },
        "fieldConfig": {
@@ -3449,8 +3597,8 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (broker) (weir_replication_lag_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
-         "legendFormat": "broker {{broker}}"
+         "expr": "sum by (broker, name) (weir_replication_lag_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"})",
+         "legendFormat": "{{name}} (id {{broker}})"
         }
        ]
       },
@@ -5441,7 +5589,7 @@ data:
        "id": 1,
        "type": "timeseries",
        "title": "Records in by partition",
-       "description": "Growth of each partition: uneven where keys are.",
+       "description": "Growth of the 20 busiest partitions: uneven where keys are.",
        "datasource": {
         "type": "prometheus",
         "uid": "${datasource}"
@@ -5481,7 +5629,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (topic, partition) (rate(weir_partition_high_watermark{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval]))",
+         "expr": "topk(20, sum by (topic, partition) (rate(weir_partition_high_watermark{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}[$__rate_interval])))",
          "legendFormat": "{{topic}}/{{partition}}",
          "interval": "15s"
         }
@@ -5611,7 +5759,7 @@ data:
        "id": 4,
        "type": "timeseries",
        "title": "Log size by partition",
-       "description": "Kept on each replica.",
+       "description": "The 20 largest partitions, as kept on each replica.",
        "datasource": {
         "type": "prometheus",
         "uid": "${datasource}"
@@ -5651,7 +5799,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (topic, partition) (weir_partition_log_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
+         "expr": "topk(20, sum by (topic, partition) (weir_partition_log_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}))",
          "legendFormat": "{{topic}}/{{partition}}"
         }
        ]
@@ -5660,7 +5808,7 @@ data:
        "id": 5,
        "type": "timeseries",
        "title": "Replicas in sync",
-       "description": "As many as wanted, where all is well.",
+       "description": "The 20 partitions that lack the most.",
        "datasource": {
         "type": "prometheus",
         "uid": "${datasource}"
@@ -5700,7 +5848,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "min by (topic, partition) (weir_partition_in_sync_replicas{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
+         "expr": "min by (topic, partition) (weir_partition_in_sync_replicas{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}) and topk(20, max by (topic, partition) (weir_partition_replicas{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"} - weir_partition_in_sync_replicas{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}))",
          "legendFormat": "{{topic}}/{{partition}}"
         }
        ]
@@ -5750,8 +5898,8 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (broker) (weir_replication_lag_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
-         "legendFormat": "broker {{broker}}"
+         "expr": "sum by (broker, name) (weir_replication_lag_bytes{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
+         "legendFormat": "{{name}} (id {{broker}})"
         }
        ]
       },
@@ -5859,7 +6007,7 @@ data:
        "id": 9,
        "type": "timeseries",
        "title": "Raft term",
-       "description": "Rises with each election.",
+       "description": "Rises with each election. It shows the 20 highest.",
        "datasource": {
         "type": "prometheus",
         "uid": "${datasource}"
@@ -5899,7 +6047,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "max by (topic, partition) (weir_raft_term{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"})",
+         "expr": "topk(20, max by (topic, partition) (weir_raft_term{namespace=~\"$namespace\", weir_cluster=~\"$cluster\", topic=~\"$topic\"}))",
          "legendFormat": "{{topic}}/{{partition}}"
         }
        ]
@@ -6359,6 +6507,10 @@ rules:
     resources: [deployments]
     resourceNames: [weir-operator]
     verbs: [get, patch]
+  - apiGroups: [batch]
+    resources: [jobs]
+    resourceNames: [weir-retire]
+    verbs: [get]
 ---
 # Source: weir/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -6559,7 +6711,11 @@ spec:
     - name: weir
       rules:
         - alert: WeirPartitionLeaderless
-          expr: max by (namespace, pod) (weir_partitions_leaderless) > 0
+          # A broker that is cut off knows no leaders. It counts only if its cluster has no majority at all.
+          expr: >-
+            max by (namespace, pod) (weir_partitions_leaderless unless on (namespace, pod, instance)
+            (label_replace(weir_in_majority == 0, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+")
+            and on (namespace, weir_cluster) label_replace(weir_in_majority == 1, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))) > 0
           for: 1m
           labels:
             severity: critical
@@ -6580,13 +6736,16 @@ spec:
           # A pod that does not run is not a target, so the metadata gives the number of brokers. After a scale-down the remaining
           # brokers know it. Once no broker has reported it for ten minutes, the targets are counted.
           # Only the chart's PodMonitor adds the label weir_cluster. With other scrapers, the pod's name tells the cluster.
+          # A cluster is left out if it is hibernated, or if the operator knew it and no longer does.
           expr: >-
             ((min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
             or count by (namespace, weir_cluster) (up{weir_cluster!=""}))
             - (sum by (namespace, weir_cluster) (up{weir_cluster!=""})
             or count by (namespace, weir_cluster) (label_replace(weir_cluster_brokers, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
             or 0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[10m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+")))
-            unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1,
+            unless on (namespace, weir_cluster) label_replace(label_replace(weir_operator_cluster_hibernated == 1
+            or (last_over_time(weir_operator_cluster_hibernated[20m]) unless on (cluster_namespace, cluster) weir_operator_cluster_hibernated)
+            and on (namespace) (weir_operator_leader + weir_operator_ready == 2),
             "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
           for: 2m
           labels:
@@ -6595,16 +6754,72 @@ spec:
             summary: "Weir broker is down"
             description: "{{ $value }} brokers of {{ $labels.namespace }}/{{ $labels.weir_cluster }} do not respond to Prometheus."
             runbook_url: https://runbook.example/weir#weirbrokerdown
+        - alert: WeirBrokerCutOff
+          expr: max by (namespace, pod) (weir_in_majority) < 1
+          for: 2m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir broker is cut off"
+            description: "{{ $labels.pod }} runs, but has had no contact with a majority of the brokers for two minutes."
+            runbook_url: https://runbook.example/weir#weirbrokercutoff
+        - alert: WeirClusterDown
+          # This needs no operator, which may be down as well. After 15 minutes, WeirClusterNotReady continues.
+          # A cluster that wakes has ten minutes to start.
+          expr: >-
+            ((count by (namespace, weir_cluster) (label_replace(weir_cluster_brokers, "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
+            or 0 * min by (namespace, weir_cluster) (label_replace(last_over_time(weir_cluster_brokers[15m]), "weir_cluster", "$1", "pod", "(.+)-broker-[0-9]+")))
+            unless on (namespace, weir_cluster) label_replace(label_replace(max_over_time(weir_operator_cluster_hibernated[10m]) == 1
+            or (last_over_time(weir_operator_cluster_hibernated[20m]) unless on (cluster_namespace, cluster) weir_operator_cluster_hibernated)
+            and on (namespace) (weir_operator_leader + weir_operator_ready == 2),
+            "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) < 1
+          for: 2m
+          labels:
+            severity: critical
+          annotations:
+            summary: "Weir cluster is down"
+            description: "No broker of {{ $labels.namespace }}/{{ $labels.weir_cluster }} responds to Prometheus."
+            runbook_url: https://runbook.example/weir#weirclusterdown
         - alert: WeirClusterNotReady
-          # the operator reports this even if the cluster has no pods left
-          expr: max by (namespace) (weir_operator_resources{kind="StreamCluster", ready="false"}) > 0
+          # The operator reports this even if the cluster has no pods left. One of version 0.3.0 or earlier only counts clusters.
+          expr: >-
+            max by (namespace, weir_cluster) (label_replace(label_replace(
+            weir_operator_condition{kind="StreamCluster", type="Ready", status!="True", reason!~"Hibernating|Hibernated"},
+            "namespace", "$1", "resource_namespace", "(.+)"), "weir_cluster", "$1", "name", "(.+)")) > 0
+            or (max by (namespace) (weir_operator_resources{kind="StreamCluster", ready="false"}) > 0
+            unless on (namespace) weir_operator_condition)
           for: 10m
           labels:
             severity: critical
           annotations:
             summary: "Weir cluster is not ready"
-            description: "{{ $value }} StreamClusters have not been ready for ten minutes: no broker responds, or partitions have no leader."
+            description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has not been ready for ten minutes: no broker responds, or partitions have no leader."
             runbook_url: https://runbook.example/weir#weirclusternotready
+        - alert: WeirClusterStalled
+          expr: >-
+            max by (namespace, weir_cluster, reason) (label_replace(label_replace(
+            weir_operator_condition{kind="StreamCluster", type=~"Reconciling|Stalled", needs_action="true"},
+            "namespace", "$1", "resource_namespace", "(.+)"), "weir_cluster", "$1", "name", "(.+)")) > 0
+          for: 3m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir cluster does not reach its spec"
+            description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the fault {{ $labels.reason }} for three minutes."
+            runbook_url: https://runbook.example/weir#weirclusterstalled
+        - alert: WeirResourceNotReady
+          # The namespace is that of the resources. Faults of their cluster have their own alerts, and an expiry is intended.
+          expr: >-
+            count by (namespace, kind, reason) (max by (namespace, kind, name, reason) (label_replace(
+            weir_operator_condition{kind!="StreamCluster", type="Ready", status!="True", needs_action="true", reason!~"ClusterNotReady|ClusterUnreachable|Leaderless|Expired"},
+            "namespace", "$1", "resource_namespace", "(.+)"))) > 0
+          for: 4m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir resources are not ready"
+            description: '{{ $value }} resources of the kind {{ $labels.kind }} in {{ $labels.namespace }} are not ready: {{ or $labels.reason "they have no status" }}.'
+            runbook_url: https://runbook.example/weir#weirresourcenotready
         - alert: WeirReplicaDamaged
           # Damage that a start finds is counted before the first scrape, so it shows no increase.
           expr: ((weir_damaged_replicas_total unless weir_damaged_replicas_total offset 1h) or increase(weir_damaged_replicas_total[1h]) or weir_store_damaged) > 0
@@ -7236,24 +7451,28 @@ spec:
             capabilities:
               drop: [ALL]
           env:
-            - name: WEIR_POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: WEIR_NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - name: WEIR_SERVICE_ACCOUNT
-              value: weir-operator
-            - name: WEIR_BROKER_IMAGE
-              value: weir:0.4.0
-            - name: WEIR_BROKER_IMAGE_PULL_POLICY
-              value: IfNotPresent
-            - name: WEIR_DOMAIN
-              value: "cluster.local"
-            - name: WEIR_OPENSHIFT
-              value: "auto"
-            - name: WEIR_LOG
-              value: "info"
-            - name: WEIR_DUAL_STACK
-              value: "true"
+          - name: WEIR_POD_NAME
+            valueFrom:
+              fieldRef:
+                fieldPath: metadata.name
+          - name: WEIR_NAMESPACE
+            valueFrom:
+              fieldRef:
+                fieldPath: metadata.namespace
+          - name: WEIR_SERVICE_ACCOUNT
+            value: weir-operator
+          - name: WEIR_BROKER_IMAGE
+            value: weir:0.4.0
+          - name: WEIR_BROKER_IMAGE_PULL_POLICY
+            value: IfNotPresent
+          - name: WEIR_DOMAIN
+            value: cluster.local
+          - name: WEIR_OPENSHIFT
+            value: auto
+          - name: WEIR_LOG
+            value: info
+          - name: WEIR_DUAL_STACK
+            value: "true"
 ---
 # Source: weir/templates/retire.yaml
 # Before `helm uninstall` takes the operator away, its finalizers come off: nobody would be left to carry them out.
@@ -7272,8 +7491,17 @@ metadata:
   annotations:
     helm.sh/hook: pre-delete
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+    helm.sh/hook-output-log-policy: hook-failed
 spec:
   backoffLimit: 3
+  activeDeadlineSeconds: 280
+  podFailurePolicy:
+    rules:
+    - action: FailJob
+      onExitCodes:
+        operator: In
+        values:
+        - 77
   template:
     metadata:
       labels:
@@ -7313,21 +7541,27 @@ spec:
             capabilities:
               drop: [ALL]
           env:
-            - name: WEIR_POD_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            - name: WEIR_NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - name: WEIR_SERVICE_ACCOUNT
-              value: weir-operator
-            - name: WEIR_BROKER_IMAGE
-              value: weir:0.4.0
-            - name: WEIR_BROKER_IMAGE_PULL_POLICY
-              value: IfNotPresent
-            - name: WEIR_DOMAIN
-              value: "cluster.local"
-            - name: WEIR_OPENSHIFT
-              value: "auto"
-            - name: WEIR_LOG
-              value: "info"
-            - name: WEIR_DUAL_STACK
-              value: "true"
+          - name: WEIR_POD_NAME
+            valueFrom:
+              fieldRef:
+                fieldPath: metadata.name
+          - name: WEIR_NAMESPACE
+            valueFrom:
+              fieldRef:
+                fieldPath: metadata.namespace
+          - name: WEIR_SERVICE_ACCOUNT
+            value: weir-operator
+          - name: WEIR_BROKER_IMAGE
+            value: weir:0.4.0
+          - name: WEIR_BROKER_IMAGE_PULL_POLICY
+            value: IfNotPresent
+          - name: WEIR_DOMAIN
+            value: cluster.local
+          - name: WEIR_OPENSHIFT
+            value: auto
+          - name: WEIR_LOG
+            value: info
+          - name: WEIR_DUAL_STACK
+            value: "true"
+          - name: WEIR_RETIRE_JOB
+            value: weir-retire

@@ -85,8 +85,14 @@ It opts out of service meshes, because a sidecar would keep the Job from ending.
 {{- include "weir.metadata" (dict "root" .root "pod" true "labels" $labels "annotations" (dict "linkerd.io/inject" "disabled")) }}
 {{- end }}
 
+{{- /* The name of a hook's Job. Takes a dict with `root` and `name`. */ -}}
+{{- define "weir.hookName" -}}
+{{ printf "%s-%s" .root.Release.Name .name | trunc 63 }}
+{{- end }}
+
 {{- /*
-A Job that runs weir-operator as a hook. Takes a dict with `root`, `name`, `annotations`, `account` and `arguments`.
+A Job that runs weir-operator as a hook. Takes a dict with `root`, `name`, `annotations`, `account` and `arguments`,
+and optionally with further `env` and further fields of the Job's `spec`.
 It only calls the API server.
 */ -}}
 {{- define "weir.hook" -}}
@@ -94,11 +100,14 @@ It only calls the API server.
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ printf "%s-%s" .root.Release.Name .name | trunc 63 }}
+  name: {{ include "weir.hookName" . }}
   namespace: {{ .root.Release.Namespace }}
   {{- include "weir.metadata" (dict "root" .root "labels" $labels "annotations" .annotations) | nindent 2 }}
 spec:
   backoffLimit: 3
+  {{- with .spec }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
   template:
     metadata:
       {{- include "weir.jobPodMetadata" (dict "root" .root "labels" $labels) | nindent 6 }}
@@ -113,7 +122,8 @@ spec:
         - name: {{ .name }}
           command: {{ prepend .arguments "/usr/local/bin/weir-operator" | toJson }}
           {{- include "weir.container" .root | nindent 10 }}
-          {{- include "weir.operatorEnvironment" .root | nindent 10 }}
+          {{- $environment := include "weir.operatorEnvironment" .root | fromYaml }}
+          {{- set $environment "env" (concat $environment.env (.env | default list)) | toYaml | nindent 10 }}
 {{- end }}
 
 {{- /* The spec of a pod whose container `weir` is a client of the first listener of the default cluster. */ -}}

@@ -163,6 +163,10 @@ rules:
     resources: [deployments]
     resourceNames: [{{ include "weir.operator" . }}]
     verbs: [get, patch]
+  - apiGroups: [batch]
+    resources: [jobs]
+    resourceNames: [{{ include "weir.hookName" (dict "root" $ "name" "retire") }}]
+    verbs: [get]
 ---
 {{ include "weir.binding" (dict "root" $ "role" "Role" "name" (include "weir.operator" .) "namespace" .Release.Namespace) }}
 {{- end }}

@@ -29,12 +29,32 @@ impl Alerts {
         Prometheus::scraping(&targets, false).map(Self)
     }
 
-    /// Waits until the expression of an alert has this number of series.
-    pub(super) async fn count_is(&self, alert: &str, count: usize) -> anyhow::Result<()> {
+    /// Waits until the expression of an alert has a series with this reason.
+    pub(super) async fn names(&self, alert: &str, reason: &str) -> anyhow::Result<()> {
         let expression = expression(alert)?;
         try_eventually(LONG, async || {
             let series = self.0.query(&expression)?;
-            ensure!(series.len() == count, "{alert} has the series {series:?}");
+            ensure!(series.iter().any(|one| one["metric"]["reason"] == reason), "{series:?}");
+            Ok(())
+        })
+        .await
+        .with_context(|| format!("waiting until {alert} names {reason}"))
+    }
+
+    /// Waits until the expression of an alert has this number of series.
+    pub(super) async fn count_is(&self, alert: &str, count: usize) -> anyhow::Result<()> {
+        self.has_series(&expression(alert)?, count).await.context(alert.to_owned())
+    }
+
+    /// Waits until no broker responds to Prometheus.
+    pub(super) async fn await_no_broker(&self) -> anyhow::Result<()> {
+        self.has_series("weir_cluster_brokers", 0).await
+    }
+
+    async fn has_series(&self, expression: &str, count: usize) -> anyhow::Result<()> {
+        try_eventually(LONG, async || {
+            let series = self.0.query(expression)?;
+            ensure!(series.len() == count, "it has the series {series:?}");
             Ok(())
         })
         .await

@@ -7,6 +7,7 @@ mod capacity;
 mod cluster;
 mod installation;
 mod majority;
+mod mistakes;
 mod starts;
 mod unavailable_nodes;
 mod unbound_volumes;

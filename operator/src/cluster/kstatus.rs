@@ -1,6 +1,7 @@
 //! Sums up the conditions of a cluster as `Reconciling` or `Stalled`. Helm, Flux and other users of
 //! kstatus wait during the first, and fail at the second. The functions are pure.
 
+use super::archive;
 use crate::reason::{Blocked, Reason};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
@@ -14,6 +15,18 @@ const STALLED_AFTER_SECONDS: i64 = 600;
 
 /// Reasons that last until somebody changes a resource.
 const LASTING: [Reason; 3] = [Reason::Invalid, Reason::Conflict, Reason::DrainRefused];
+
+/// Reasons for which an archive does not work as its spec says. Other reasons pass by themselves, or
+/// follow from a promotion.
+const ARCHIVE_FAULTS: [Reason; 7] = [
+    Reason::Invalid,
+    Reason::FeatureLevelTooLow,
+    Reason::SecretNotFound,
+    Reason::BucketUnreachable,
+    Reason::BucketUnsuitable,
+    Reason::ArchiveInUse,
+    Reason::PromotionRefused,
+];
 
 /// What a reconciliation knows beyond its conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,7 +57,9 @@ pub(super) fn summary(
     };
     let cause = outlook.cause.as_ref().map(|c| (c.reason.name(), c.message.as_str()));
     let intended = [Reason::Settled, Reason::Hibernating, Reason::Hibernated];
-    let found = [cause, find("Progressing", "False"), find("Ready", "False")];
+    let archive =
+        find(archive::CONDITION, "False").filter(|(reason, _)| is(reason, &ARCHIVE_FAULTS));
+    let found = [cause, find("Progressing", "False"), find("Ready", "False"), archive];
     let faults = || found.into_iter().flatten().filter(|(reason, _)| !is(reason, &intended));
     let lasting = faults().find(|(reason, _)| is(reason, &LASTING));
     let fault = lasting.or_else(|| faults().next());
@@ -120,6 +135,23 @@ mod tests {
         assert_eq!(cluster.at(1_501, true, Reason::Forming), "Stalled VolumeUnbound");
         cluster.generation += 1;
         assert_eq!(cluster.at(1_502, true, Reason::Forming), "Reconciling VolumeUnbound");
+    }
+
+    #[test]
+    fn an_archive_that_does_not_work_is_a_fault_although_the_cluster_serves() {
+        let summed_up = |reason| {
+            let now = Timestamp::UNIX_EPOCH;
+            let archive = ConditionUpdate::new(archive::CONDITION, false, reason, "");
+            let conditions = merge(&[], vec![ConditionUpdate::serving(""), archive], None, now);
+            let outlook = Outlook { cause: None, has_all_pods: true };
+            summary(&[], &conditions, &outlook, None, now).map(|condition| condition.reason)
+        };
+
+        for reason in [Reason::SecretNotFound, Reason::BucketUnreachable, Reason::ArchiveInUse] {
+            assert_eq!(summed_up(reason).as_deref(), Some(reason.name()));
+        }
+        assert_eq!(summed_up(Reason::Behind), None);
+        assert_eq!(summed_up(Reason::Fenced), None);
     }
 
     #[test]

@@ -189,9 +189,7 @@ async fn delete_claim(
     match api(context, names).delete(&name, &parameters).await {
         Ok(_) => {
             let note = format!("{name} is deleted, because {why}");
-            // events with the same action would be merged into a series with the first note
-            let action = format!("DeleteClaim{}", claim.ordinal);
-            context.event(&cluster.object_ref(&()), reason, &action, note).await;
+            context.event(&cluster.object_ref(&()), reason, "DeleteClaim", note).await;
             Ok(())
         }
         // it has changed or was deleted: the next reconciliation decides again

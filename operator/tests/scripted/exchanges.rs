@@ -226,6 +226,13 @@ async fn the_operator_is_ready_and_can_retire_although_it_cannot_list_the_newer_
             () = Box::pin(serve::controllers(context, health.clone())) => panic!("they have ended"),
             () = eventually("it is ready", is_ready) => {}
         }
-        retire::retire(server.client(), "shop", "operator", &Default::default()).await.unwrap();
+        retire::retire(
+            server.client(),
+            crate::retirement::REQUEST,
+            &Default::default(),
+            std::future::pending(),
+        )
+        .await
+        .unwrap();
     }
 }

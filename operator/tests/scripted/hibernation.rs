@@ -9,7 +9,7 @@ use kube::runtime::reflector::store::Writer;
 use kube::runtime::watcher::Event;
 use serde_json::{Value, json};
 use weir_crds::StreamCluster;
-use weir_operator::health::{Count, Health, by_ready};
+use weir_operator::health::{Health, ResourceState, Resources};
 
 async fn stoppable() -> World {
     let mut world = settled().await;
@@ -81,8 +81,18 @@ async fn a_hibernated_cluster_has_its_gauge_and_does_not_count_as_unready() {
     world.server.change_spec(CLUSTER, "hibernated", json!(true));
     run(&world, 6).await;
     let conditions = cluster(&world).status.unwrap().conditions;
-    assert_eq!(by_ready([&conditions[..]].into_iter(), 0), Count::default());
+    let list = move || {
+        let (namespace, name, conditions) = ("shop".into(), "a".into(), conditions.clone());
+        Resources { all: vec![ResourceState { namespace, name, conditions }], waiting: 0 }
+    };
     let health = Health::default();
+    let _leading = health.lead(vec![("StreamCluster", Box::new(list))]);
+    for ready in [true, false] {
+        let series =
+            format!("weir_operator_resources{{kind=\"StreamCluster\",ready=\"{ready}\"}} 0");
+        assert!(health.metrics().contains(&series));
+    }
+
     health.report_hibernations(Box::new(|| vec![(["shop".into(), "a".into()], true)]));
     let series = r#"weir_operator_cluster_hibernated{cluster="a",cluster_namespace="shop"} 1"#;
     assert!(health.metrics().contains(series));

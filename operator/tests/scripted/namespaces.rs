@@ -78,7 +78,9 @@ async fn retiring_removes_the_finalizers_in_the_watched_namespaces() {
     let at = "/apis/apps/v1/namespaces/shop/deployments/operator";
     server.change(|objects| objects.insert(at.into(), deployment));
     let watched = Namespaces::new(&["shop", "gone"].map(String::from));
-    retire::retire(server.client(), "shop", "operator", &watched).await.unwrap();
+    retire::retire(server.client(), crate::retirement::REQUEST, &watched, std::future::pending())
+        .await
+        .unwrap();
     let left = |namespace| server.get(&path(namespace)).unwrap()["metadata"]["finalizers"].clone();
     assert_eq!((left("shop"), left("bank")), (json!([]), json!([FINALIZER])));
     assert_only_in(&server, &["shop", "gone"]);

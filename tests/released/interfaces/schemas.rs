@@ -119,7 +119,7 @@ fn resources_accept_what_they_accepted() {
         Mutation { from: "maximum: 100.0", to: "maximum: 99", reported: "requires maximum 99" },
         Mutation { from: "- keyShared\n", to: "- keyed\n", reported: ".mode: now requires enum" },
         Mutation { from: "- topic\n", to: "- filter\n", reported: "now requires field filter" },
-        Mutation { from: "self >= oldSelf", to: "self > oldSelf", reported: "rule self > oldSelf" },
+        Mutation { from: "self == oldSelf", to: "self > oldSelf", reported: "rule self > oldSelf" },
         Mutation { from: "^[a-z0-9-]+$", to: "^[a-z0-9]+$", reported: "pattern ^[a-z0-9]+$" },
         Mutation { from: "nullable: true", to: "nullable: false", reported: "now requires type" },
     ];

@@ -32,7 +32,7 @@ async fn a_leaderless_partition_names_its_brokers_and_returns_with_them() {
 pub(super) const FAILURES: &[&str] =
     &["WeirPublishFailuresBurnFast", "WeirPublishFailuresBurnSlowly"];
 
-/// Drill: WeirPartitionUnderReplicated; WeirPartitionLeaderless
+/// Drill: WeirPartitionUnderReplicated; WeirPartitionLeaderless; WeirBrokerCutOff
 /// Drill: WeirPublishFailuresBurnFast; WeirPublishFailuresBurnSlowly
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Prometheus: make remedies"]
@@ -42,13 +42,13 @@ async fn publishes_and_replicas_return_with_their_brokers() {
     site.kill(2);
     site.fires(&["WeirPartitionUnderReplicated"]).await;
     site.kill(1);
-    site.fires(&["WeirPartitionLeaderless"]).await;
+    site.fires(&["WeirPartitionLeaderless", "WeirBrokerCutOff"]).await;
     site.fires(FAILURES).await;
     site.prometheus.shows(r#"weir_rejected_total{reason=~"NOT_LEADER|NO_ANSWER"} > 0"#).await;
 
     site.start([1]).await;
     load.confirms(10).await;
-    site.is_quiet(&["WeirPartitionLeaderless"]).await;
+    site.is_quiet(&["WeirPartitionLeaderless", "WeirBrokerCutOff"]).await;
     site.is_quiet(FAILURES).await;
     site.fires(&["WeirPartitionUnderReplicated"]).await;
 

@@ -212,9 +212,7 @@ impl<'a> Security<'a> {
             self.connect(&plan.internal, plan.state.mode)?;
         }
         for (reason, note) in std::mem::take(&mut plan.events) {
-            // events with the same action would be merged into a series with the first note
-            let action: String = note.split([' ', ':']).collect();
-            context.event(&cluster.object_ref(&()), reason, &action, note).await;
+            context.event(&cluster.object_ref(&()), reason, "Secure", note).await;
         }
         Ok(())
     }

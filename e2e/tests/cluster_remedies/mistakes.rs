@@ -1,0 +1,87 @@
+//! A person's mistakes, beside an ordinary failure. An alert names each, and undoing it is enough.
+
+use super::alerts::Alerts;
+use super::cluster::Cluster;
+use super::installation::exclusive;
+use anyhow::ensure;
+use serde_json::json;
+use std::time::Duration;
+use weir_e2e::faults::signal_in_pod;
+use weir_e2e::invalid::topic;
+use weir_e2e::{kubectl, shell};
+use weir_harness::Signal;
+use weir_harness::manual::runbook;
+
+/// The pods become unready within 20 s, and count as broken 30 s later.
+const STALL: Duration = Duration::from_secs(65);
+
+/// Keeps kubelet from restarting a broker that stalls.
+fn patient_probes() -> serde_json::Value {
+    json!({"liveness": {"failureThreshold": 100}})
+}
+
+/// Drill: WeirClusterStalled
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-cluster-remedies"]
+async fn mistakes_in_the_spec_cost_no_good_pod_while_a_broker_stalls() -> anyhow::Result<()> {
+    let (_turn, k) = exclusive().await?;
+    let spec = json!({"brokers": 3, "probes": patient_probes()});
+    let cluster = Cluster::start(&k, "mistaken", spec).await?;
+    let alerts = Alerts::watch(&cluster).await?;
+    let good_pods = cluster.pod_uids().await?[..2].to_vec();
+
+    let image =
+        |name: Option<&str>| json!({"image": name, "imagePullPolicy": name.and(Some("Never"))});
+    let cpu = |cores: &str| json!({"resources": {"requests": {"cpu": cores}}});
+    let archive = json!({"url": "s3://archives/a", "secretName": "misspelled"});
+    for (reason, mistake, undo) in [
+        ("ImagePullFailed", image(Some("weir:typo")), image(None)),
+        ("Unschedulable", cpu("900"), cpu("50m")),
+        ("SecretNotFound", json!({"archive": archive}), json!({"archive": null})),
+    ] {
+        cluster.change(mistake).await?;
+        alerts.names("WeirClusterStalled", reason).await?;
+        let conditions = shell(&runbook("WeirClusterStalled").command("kubectl describe")).await?;
+        ensure!(conditions.contains(reason), "{conditions}");
+
+        signal_in_pod(&good_pods[1], "weir-broker", Signal::STOP)?;
+        tokio::time::sleep(STALL).await;
+        assert_eq!(cluster.pod_uids().await?[..2], good_pods, "{reason}");
+        signal_in_pod(&good_pods[1], "weir-broker", Signal::CONT)?;
+        cluster.shows("Serving", "").await?;
+
+        cluster.change(undo).await?;
+        cluster.recovers().await?;
+        alerts.count_is("WeirClusterStalled", 0).await?;
+    }
+    Ok(())
+}
+
+/// Drill: WeirResourceNotReady; WeirClusterDown
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-cluster-remedies"]
+async fn mistakes_and_outages_alert_but_a_deletion_does_not() -> anyhow::Result<()> {
+    let (_turn, k) = exclusive().await?;
+    let cluster = Cluster::start(&k, "watched", json!({"probes": patient_probes()})).await?;
+    let alerts = Alerts::watch(&cluster).await?;
+
+    k.apply(&topic("watched", "partitions: 20, replicas: 7, clusterRef: {name: watched}")).await?;
+    alerts.names("WeirResourceNotReady", "TooFewBrokers").await?;
+    let table = shell(&runbook("WeirResourceNotReady").command("kubectl get")).await?;
+    ensure!(table.contains("TooFewBrokers"), "{table}");
+    cluster.topic("watched", "partitions: 1, replicas: 1").await?;
+    alerts.count_is("WeirResourceNotReady", 0).await?;
+
+    let pod = cluster.pod_uids().await?.remove(0);
+    signal_in_pod(&pod, "weir-broker", Signal::STOP)?;
+    alerts.count_is("WeirClusterDown", 1).await?;
+    shell(&runbook("WeirClusterDown").command("kubectl get")).await?;
+    signal_in_pod(&pod, "weir-broker", Signal::CONT)?;
+    cluster.recovers().await?;
+    alerts.count_is("WeirClusterDown", 0).await?;
+
+    kubectl("delete streamcluster watched --cascade=foreground").await?;
+    alerts.await_no_broker().await?;
+    alerts.count_is("WeirClusterDown", 0).await?;
+    alerts.count_is("WeirBrokerDown", 0).await
+}

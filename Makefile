@@ -59,7 +59,7 @@ system: deps test-room nextest programs ## run the system tests, or with ONLY=NA
 unit: deps test-room nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
 	RUNS=$(RUNS) $(NEXTEST) --filterset 'not binary(system)' $(ONLY)
 
-e2e: $(if $(KUBECONFIG),image-named,deps-e2e) programs ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
+e2e: e2e-needs programs ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
 	./e2e/run.sh
 
 programs: rocksdb ## build the quick programs, which the tests start, into target/debug
@@ -272,6 +272,8 @@ deps:
 deps-clients:
 	$(call install,$(PACKAGES_CLIENTS))
 	@$(HAS_NODE) || ./.ci/tool node 22 $(TOOLS)
+
+e2e-needs: $(if $(KUBECONFIG),image-named,deps-e2e)
 
 image-named:
 	@: "$${WEIR_IMAGE:?set it to the image to test, NAME:TAG, as your nodes know it}"

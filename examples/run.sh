@@ -12,11 +12,15 @@ say "weir serve --manifests examples --data $data --console-allow-changes"
 "$weir" serve --manifests examples --data "$data" --console-allow-changes > >(tee "$printed") &
 server=$!
 trap 'kill $server 2>/dev/null || true; wait $server 2>/dev/null || true; rm -f "$printed"' EXIT
-for _ in $(seq 100); do
+
+# The commands acknowledge messages, so they must reach this broker, and not the user's cluster or another broker on the same port.
+unset "${!WEIR_@}"
+export WEIR_CONFIG=$printed.no-contexts
+until WEIR_SERVER=$(sed -n 's/^broker .*: clients \([^,]*\),.*/\1/p' "$printed" | grep .); do
   kill -0 $server 2>/dev/null || exit 1
-  "$weir" topic list 2>/dev/null | grep -q default/orders && break
   sleep 0.1
 done
+export WEIR_SERVER
 for _ in $(seq 100); do "$weir" subscription list | grep -q default/stock && break; sleep 0.1; done
 
 say "weir topic list"
@@ -30,7 +34,7 @@ say "weir consume --subscription mail --max 3 (acknowledges them; the subscripti
 "$weir" consume --subscription mail --max 3
 say "It keeps serving until you press Ctrl-C. In another terminal, try:"
 cat <<T
-  $weir consume --topic orders
+  $weir consume --topic orders --server $WEIR_SERVER
   grpcurl -plaintext 127.0.0.1:7420 list
   grpcurl -plaintext -d '{"topic":"orders","messages":[{"key":"YW5u","value":"aGVsbG8="}]}' 127.0.0.1:7420 weir.v1.Publisher/Publish
   curl http://127.0.0.1:9464/metrics

@@ -28,6 +28,7 @@ nextest() { cargo nextest run --locked --workspace "$@"; }
 ignored_system_tests() { cargo_test --test system -- --ignored --nocapture --test-threads 1 "$@"; }
 require_match() { ignored_system_tests --list "$@" | grep ': test$' > /dev/null || { echo "no test matches $*"; false; }; }
 """
+TEST_CLUSTER = ("e2e/run.sh", "e2e/src", "e2e/cluster")
 # A run with one of these variables is not the whole suite as planned, so its result is not kept.
 VARIATIONS = (
     *("ONLY", "FILES", "SUITE", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST"),
@@ -66,7 +67,10 @@ class Suite:
     last: Result | None = None
 
     def needs_root(self) -> bool:
-        return "deps-e2e" in self.needs or "needs root" in self.subject
+        return self.starts_cluster() or "needs root" in self.subject
+
+    def starts_cluster(self) -> bool:
+        return "deps-e2e" in self.needs
 
     def protects(self, file: str) -> bool:
         return is_below(file, self.paths)
@@ -103,14 +107,15 @@ def load() -> list[Suite]:
 
 
 def with_all_paths(suites: list[Suite]) -> list[Suite]:
-    """Adds the files of each suite's ignored tests, and those that its lister prints."""
+    """Adds the files of each suite's ignored tests, those that its lister prints, and those of its cluster."""
     attributes = git("grep", "--untracked", "-E", r"^\s*#\[ignore", "--", "*.rs")
 
     extended = []
     for suite in suites:
         tests = {line.partition(":")[0] for line in attributes if suite.name in re.findall(r"make ([\w-]+)", line)}
         listed = subprocess.check_output(suite.lister.split(), cwd=ROOT, text=True) if suite.lister else ""
-        extended.append(replace(suite, paths=[*suite.paths, *sorted(tests), *listed.splitlines()]))
+        cluster = TEST_CLUSTER if suite.starts_cluster() else ()
+        extended.append(replace(suite, paths=[*suite.paths, *sorted(tests), *listed.splitlines(), *cluster]))
     return extended
 
 
@@ -174,6 +179,8 @@ def run(suite: Suite) -> Result:
     is_prepared = passes(prepare, dict(os.environ))
 
     variables = os.environ | suite.variables
+    if suite.starts_cluster():
+        variables.pop("KUBECONFIG", None)
     has_other_programs = variables.get("WEIR_BIN_DIR") != variables.get("QUICK_DIR")
     if has_other_programs:
         print(f"WEIR_BIN_DIR is set: the suite starts the programs in {variables['WEIR_BIN_DIR']}", flush=True)
@@ -185,7 +192,8 @@ def run(suite: Suite) -> Result:
     passed = is_prepared and passes(command, variables)
     result = Result(time.time(), (time.monotonic() - begun) / 60, passed, commit)
 
-    if not has_other_programs and not any(map(variables.get, VARIATIONS)):
+    has_other_release = "RELEASED=" in variables.get("MAKEFLAGS", "")  # the Makefile always exports one
+    if not has_other_programs and not has_other_release and not any(map(variables.get, VARIATIONS)):
         RESULTS.mkdir(parents=True, exist_ok=True)
         (RESULTS / f"{suite.name}.json").write_text(json.dumps(asdict(result)))
     return result

@@ -8,6 +8,7 @@ use crate::decompression_bytes_max;
 use crate::open::open;
 use crate::walk::{Fields, Walker};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Most bytes by which another timestamp lengthens a record, with the field of its length.
@@ -28,7 +29,7 @@ const BAGGAGE_MEMBERS_MAX: usize = 180;
 /// Headers of a trace context, which a tracing interceptor replaces with that of a new span. They
 /// are those of W3C, Zipkin, Jaeger, OpenTracing, Datadog, SkyWalking, X-Ray, Google Cloud,
 /// Elastic, New Relic and Sentry. A name that ends with a hyphen is a prefix.
-const TRACE_HEADERS: [&str; 14] = [
+const TRACE_HEADERS: [&str; 15] = [
     "traceparent",
     "tracestate",
     "b3",
@@ -38,6 +39,7 @@ const TRACE_HEADERS: [&str; 14] = [
     "x-datadog-",
     "dd-pathway-",
     "sw8",
+    "sw8-x",
     "x-amzn-trace-id",
     "x-cloud-trace-context",
     "elasticapmtraceparent",
@@ -83,7 +85,7 @@ impl EncodedRecord<'_> {
             && self.bytes(&self.fields.key) == stored.bytes(&stored.fields.key)
             && self.bytes(&self.fields.value) == stored.bytes(&stored.fields.value)
             && self.repeats_headers(stored)
-            && self.baggage() == stored.baggage()
+            && self.repeats_baggage(stored)
     }
 
     /// An interceptor has also run for the stored attempt, so it appends no header with a new name.
@@ -102,14 +104,18 @@ impl EncodedRecord<'_> {
         headers.filter(|(name, _)| !is_trace_header(name) && *name != BAGGAGE)
     }
 
-    /// Returns the sorted members of the last header with baggage.
-    fn baggage(&self) -> Option<Vec<&[u8]>> {
-        let headers = self.fields.headers(self.records);
-        let value = headers.filter(|(name, _)| *name == BAGGAGE).last()?.1?;
+    /// The first members may have another order, and may be repeated.
+    fn repeats_baggage(&self, stored: &Self) -> bool {
+        let (mut sent, mut stored) = (self.baggage(), stored.baggage());
+        let first = BTreeSet::from_iter(sent.by_ref().take(BAGGAGE_MEMBERS_MAX));
+        first == BTreeSet::from_iter(stored.by_ref().take(BAGGAGE_MEMBERS_MAX)) && sent.eq(stored)
+    }
 
-        let mut members = Vec::from_iter(value.splitn(BAGGAGE_MEMBERS_MAX, |byte| *byte == b','));
-        members.sort_unstable();
-        Some(members)
+    /// Returns the members of all headers with baggage.
+    fn baggage(&self) -> impl Iterator<Item = &[u8]> {
+        let headers = self.fields.headers(self.records).filter(|(name, _)| *name == BAGGAGE);
+        let values = headers.filter_map(|(_, value)| value);
+        values.flat_map(|value| value.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
     }
 
     fn bytes(&self, field: &Option<Range<usize>>) -> Option<&[u8]> {
@@ -207,7 +213,12 @@ mod tests {
 
         assert!(repeats_with_headers(&[id, ("baggage", "user=1,tenant=a")], &[stored, id]));
         assert!(repeats_with_headers(&[stored, stored], &[stored]));
+        assert!(repeats_with_headers(&[("baggage", "user=1, tenant=a")], &[stored]));
         assert!(!repeats_with_headers(&[("baggage", "tenant=b,user=1")], &[stored]));
+        assert!(!repeats_with_headers(
+            &[("baggage", "x=1"), stored],
+            &[("baggage", "x=2"), stored]
+        ));
         assert!(!repeats_with_headers(&[id], &[stored, id]));
         assert!(!repeats_with_headers(&[stored, id], &[id]));
     }

@@ -401,7 +401,7 @@ spec:
           rule: has(self.spec.clusterRef) == has(oldSelf.spec.clusterRef) && (!has(self.spec.clusterRef) || self.spec.clusterRef == oldSelf.spec.clusterRef) || has(oldSelf.status) && !has(oldSelf.status.measuredAt) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason == 'ClusterNotFound')
         - fieldPath: .spec.partitions
           message: 'partitions can grow, never shrink: records would be lost'
-          rule: 'self.spec.partitions >= oldSelf.spec.partitions || has(oldSelf.status) && (has(oldSelf.status.appliedPartitions) ? self.spec.partitions >= oldSelf.status.appliedPartitions : has(oldSelf.status.conditions) && !has(oldSelf.status.measuredAt))'
+          rule: 'self.spec.partitions >= oldSelf.spec.partitions || has(oldSelf.status) && (has(oldSelf.status.appliedPartitions) ? self.spec.partitions >= oldSelf.status.appliedPartitions : has(oldSelf.status.conditions) && size(oldSelf.status.conditions) > 0 && !has(oldSelf.status.measuredAt))'
     served: true
     storage: true
     subresources:

@@ -25,7 +25,8 @@ fn keeps_partitions() -> kube::core::Rule {
         "self.spec.partitions >= oldSelf.spec.partitions || has(oldSelf.status) && \
          (has(oldSelf.status.appliedPartitions) \
          ? self.spec.partitions >= oldSelf.status.appliedPartitions \
-         : has(oldSelf.status.conditions) && !has(oldSelf.status.measuredAt))",
+         : has(oldSelf.status.conditions) && size(oldSelf.status.conditions) > 0 \
+         && !has(oldSelf.status.measuredAt))",
     )
     .field_path(".spec.partitions")
     .message("partitions can grow, never shrink: records would be lost")

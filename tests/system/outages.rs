@@ -1,8 +1,11 @@
 //! Brokers that do not answer affect only the partitions that need them.
 
+use crate::cluster::{delete_topic, spec, subscribe};
 use crate::cluster::{empty, in_sync, launch, make_topic, metadata_shows, refreshed};
+use tonic::{Code, Streaming};
 use weir_client::Client;
-use weir_harness::{Cluster, Signal, eventually, free_ports};
+use weir_harness::{Cluster, PATIENCE, Signal, eventually, free_ports};
+use weir_proto::v1::{self, log_client::LogClient, subscriber_client::SubscriberClient};
 
 /// Pauses the brokers with these ids. Returns the numbers of the others, and a client of them.
 async fn pause(cluster: &Cluster, client: &Client, ids: &[u64]) -> (Vec<usize>, Client) {
@@ -48,6 +51,60 @@ async fn a_partition_whose_only_broker_is_down_counts_as_leaderless() {
     })
     .await;
     cluster.kill_all();
+}
+
+async fn failure<T>(mut stream: Streaming<T>) -> Code {
+    let read = async {
+        loop {
+            if let Err(status) = stream.message().await {
+                return status.code();
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, read).await.expect("the stream ends")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_without_a_majority_ends_the_streams_of_its_consumers() {
+    let (cluster, client) = empty(3);
+    make_topic(&client, "t", 1, 3).await;
+    in_sync(&client, "t", 3).await;
+    subscribe(&client, "s", spec("t", v1::SubscriptionMode::Shared)).await.unwrap();
+
+    let channel = client.channel(&cluster.addresses("client")[0]).unwrap();
+    let read = v1::ReadRequest { topic: "t".into(), follow: true, ..Default::default() };
+    let read = LogClient::new(channel.clone()).read(read).await.unwrap();
+    let receive = v1::ReceiveRequest { subscription: "s".into(), ..Default::default() };
+    let received = SubscriberClient::new(channel).receive(receive).await.unwrap();
+
+    ["weir-1", "weir-2"].iter().for_each(|name| cluster.signal(name, Signal::STOP));
+    let codes = tokio::join!(failure(read.into_inner()), failure(received.into_inner()));
+    assert_eq!(codes, (Code::Unavailable, Code::Unavailable));
+    cluster.kill_all();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_with_an_empty_disk_joins_only_once_no_partition_needs_its_data() {
+    let logs = tempfile::tempdir().unwrap();
+    let log = logs.path().join("log");
+    let (cluster, client) = launch(Cluster::builder().brokers(3).log(&log));
+    make_topic(&client, "t", 1, 1).await;
+    let id = first_replicas(&client, "t").await[0];
+    let brokers = refreshed(&client).await.metadata.brokers.clone();
+    let name = &brokers.iter().find(|broker| broker.id == id).unwrap().name;
+
+    cluster.kill_and(name, || std::fs::remove_dir_all(cluster.data.path().join(name)).unwrap());
+    eventually("it names the partition", async || {
+        let text = std::fs::read_to_string(&log).unwrap();
+        if text.contains("partition 0 of default/t has no majority") { Ok(()) } else { Err(text) }
+    })
+    .await;
+
+    delete_topic(&client, "t").await;
+    metadata_shows(&client, "it has a new id", |known| {
+        known.metadata.brokers.iter().any(|broker| broker.name == *name && broker.id != id)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

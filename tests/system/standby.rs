@@ -418,6 +418,31 @@ async fn neither_an_undone_demotion_nor_a_rehearsal_stops_the_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rehearsal_calls_no_push_endpoint_until_it_is_kept() {
+    let buckets = [Bucket::create(), Bucket::create()];
+    let source = Site::primary(1, &buckets[0]).await;
+    let endpoint = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}/", endpoint.local_addr().unwrap());
+    let push = Some(v1::Push { endpoint, ..Default::default() });
+    let pushed = v1::SubscriptionSpec { push, ..spec("t", v1::SubscriptionMode::Shared) };
+    subscribe(&source.client, "s", pushed).await.unwrap();
+
+    let rehearsal = Site::standby(1, &buckets[1], &source).await;
+    rehearsal.catches_up_with(&source).await;
+    rehearsal.promote(&source, "exact", None);
+    rehearsal.serves().await;
+
+    let is_withheld = async || {
+        let logs = rehearsal.client.describe(&["t".to_owned()]).await.unwrap_or_default();
+        let status = logs.iter().flat_map(|log| &log.subscriptions).next();
+        status.map(|status| status.push_refusal.contains("rehearsal"))
+    };
+    eventually_is("the rehearsal refuses", Some(true), is_withheld).await;
+    rehearsal.configure(json!({}));
+    eventually_is("it is an ordinary cluster", Some(false), is_withheld).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_demoted_cluster_tells_its_consumers_why_they_get_nothing() {
     let bucket = Bucket::create();
     let site = Site::primary(3, &bucket).await;

@@ -7,6 +7,7 @@ pub mod archiver;
 mod cold;
 mod error;
 pub mod format;
+mod journal_cache;
 mod objects;
 mod reader;
 

@@ -2,8 +2,9 @@
 
 use crate::format::{
     Block, BlockPlace, Footer, GroupRecord, ObjectWriter, POINTS, Piece, Point, ROOT, Root,
-    decode_frame, decode_object, point_key, point_number, segment_key,
+    decode_frame, decode_object, frame_in, point_key, point_number, segment_key,
 };
+use crate::journal_cache::JournalCache;
 use crate::{ArchiveError, Objects};
 use bytes::Bytes;
 use prost::Message;
@@ -27,11 +28,22 @@ pub struct Archive {
     pub(crate) objects: Arc<dyn Objects>,
 }
 
+/// A segment that cannot be read.
+pub(crate) struct Unreadable {
+    pub(crate) segment: Segment,
+    pub(crate) error: ArchiveError,
+}
+
 /// Points and journals.
 impl Archive {
     /// Makes no request.
     pub fn new(objects: Arc<dyn Objects>) -> Self {
         Self { objects }
+    }
+
+    /// Returns a reader of many groups, which keeps up to `bytes_max` of their journals.
+    pub fn with_journal_cache(&self, bytes_max: u64) -> Self {
+        Self::new(Arc::new(JournalCache::new(self.objects.clone(), bytes_max)))
     }
 
     /// Returns the root; `None` if the folder is no archive.
@@ -153,18 +165,51 @@ impl Archive {
         listed: &[Segment],
         start: u64,
     ) -> Result<Vec<Segment>, ArchiveError> {
+        let all = self.expand_within(group, listed, start..u64::MAX, usize::MAX).await;
+        all.map_err(|unreadable| unreadable.error)
+    }
+
+    /// As [`Self::expand`], for some offsets. It ends after `count_max` segments of batches.
+    pub(crate) async fn expand_within(
+        &self,
+        group: RaftGroupId,
+        listed: &[Segment],
+        offsets: Range<u64>,
+        mut count_max: usize,
+    ) -> Result<Vec<Segment>, Unreadable> {
         let mut expanded = Vec::new();
         let mut waiting = Vec::from_iter(listed.iter().rev().copied());
-        while let Some(segment) = waiting.pop() {
-            if segment.extent.end <= start {
+        while let Some(segment) = waiting.pop().filter(|_| count_max > 0) {
+            if !segment.extent.overlaps(&offsets) {
                 continue;
             }
             if segment.level > 0 {
-                waiting.extend(self.footer(group, &segment).await?.segments.into_iter().rev());
+                let footer = self.footer(group, &segment).await;
+                let below = footer.map_err(|error| Unreadable { segment, error })?.segments;
+                waiting.extend(below.into_iter().rev());
+            } else {
+                count_max -= 1;
             }
             expanded.push(segment);
         }
         Ok(expanded)
+    }
+
+    /// Returns the object of a segment, after checking each of its frames.
+    pub(crate) async fn checked_segment(
+        &self,
+        group: RaftGroupId,
+        segment: &Segment,
+    ) -> Result<Bytes, ArchiveError> {
+        let key = segment_key(group, segment.name);
+        let check = |object: Bytes| {
+            let footer = segment.footer_position..segment.object_bytes();
+            for place in frame_in::<Footer>(&key, &object, footer)?.blocks {
+                frame_in::<Block>(&key, &object, place.range())?;
+            }
+            Ok(object)
+        };
+        self.whole(&key).await.and_then(check).map_err(|error| error.with_offsets(&segment.extent))
     }
 
     /// Reads all batches of a segment. An index has none.

@@ -223,7 +223,7 @@ kinds! {
     UnsupportedMechanism = "MECHANISM",
     /// The call is for another broker.
     OtherBroker = "OTHER_BROKER",
-    /// An active broker has the name of the joining one.
+    /// A broker that is active, or whose data is needed, has the name of the joining one.
     NameInUse = "NAME_IN_USE",
     /// The plan to form a cluster was not prepared here.
     PlanNotPrepared = "NOT_PREPARED",

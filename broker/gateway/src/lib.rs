@@ -10,6 +10,7 @@
 mod ack_id;
 mod combine;
 mod gateway;
+mod isolation;
 mod latest;
 mod leader;
 mod links;

@@ -1,6 +1,7 @@
 //! Reading the logs of a topic by offset, at any broker.
 
 use crate::gateway::{CALLS_MAX, Gateway};
+use crate::isolation::Isolation;
 use crate::leader::{Leader, record_bytes};
 use crate::links::Caller;
 use crate::nearby::LastTimeout;
@@ -123,6 +124,7 @@ pub struct Reader {
     fetches: JoinSet<Result<Records, Error>>,
     partitions: Reservation,
     last_timeout: LastTimeout,
+    isolation: Isolation,
 }
 
 impl Reader {
@@ -140,6 +142,10 @@ impl Reader {
     pub async fn next_within(&mut self) -> Result<Option<Records>, Error> {
         loop {
             self.start_new_partitions()?;
+            let started = self.unstarted.start.saturating_sub(self.fetches.len() as u32);
+            let partitions = (started..self.unstarted.start).map(|at| (self.topic.as_str(), at));
+            self.isolation.check(self.caller.broker(), partitions)?;
+
             let next = tokio::time::timeout(GROWTH_INTERVAL, self.fetches.join_next()).await;
             let Ok(next) = next else { continue };
             let Some(next) = next else { return Ok(None) };
@@ -238,6 +244,7 @@ impl Gateway {
                 end,
                 fetches: JoinSet::new(),
                 last_timeout: LastTimeout::default(),
+                isolation: Isolation::default(),
                 partitions,
             })
         })

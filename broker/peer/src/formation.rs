@@ -210,7 +210,7 @@ impl Formation {
                 {
                     let why = format!("{error:#}");
                     if why != refused {
-                        tracing::info!(%error, "cannot join the cluster yet; retrying");
+                        tracing::warn!(%error, "cannot join the cluster yet; retrying");
                         refused = why;
                     }
                 }

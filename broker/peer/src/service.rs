@@ -32,8 +32,6 @@ use weir_rpc::declare;
 use weir_rpc::status::{self, OrStatus as _};
 use weir_security::{Channel, Origin, Session};
 
-/// Time without messages, in ms, after which a broker can be replaced under its name.
-const SILENCE_MS: u64 = 2_000;
 /// Longest stored reason why a broker starts with an empty disk, in characters.
 const REASON_CHARS_MAX: usize = 500;
 
@@ -325,19 +323,11 @@ impl Peer for PeerService {
             return peer.join(request).await;
         }
         check_joiner(&self.formation, &request).await.or_status()?;
-        if let Some(old) = meta.broker_named(&request.name).filter(|b| b.phase() != Phase::Expected)
-        {
-            let id = BrokerId(old.id);
-            if !context
-                .driver
-                .inspect(move |node| node.is_silent(id, SILENCE_MS))
-                .await
-                .or_status()?
-            {
-                let text = format!("broker {} (id {id}) is active; use another name", request.name);
-                return Err(status::of(Error::new(ErrorKind::NameInUse, text)));
-            }
-        }
+        let name = request.name.clone();
+        let checked =
+            context.driver.inspect(move |node| node.check_join(&name)).await.or_status()?;
+        checked.map_err(|why| Error::new(ErrorKind::NameInUse, why.to_string())).or_status()?;
+
         let broker = Broker {
             name: request.name,
             client_address: request.client_address,

@@ -24,6 +24,12 @@ const CLUSTER: PushRefusal = PushRefusal {
     reason: "cluster",
     message: "the endpoint has the address of a broker or of the Kubernetes API; use another one",
 };
+/// The endpoints are those of the source, which calls them too.
+pub(crate) const REHEARSAL: PushRefusal = PushRefusal {
+    reason: "rehearsal",
+    message: "the cluster is a rehearsal, whose source still runs; remove its section standby to \
+              call the endpoints",
+};
 
 /// Metadata services outside of the link-local ranges: Alibaba, Azure, Oracle (twice) and Google.
 const METADATA: [IpAddr; 5] = [

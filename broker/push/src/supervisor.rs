@@ -90,6 +90,11 @@ impl Supervisor {
             if partitions.is_empty() {
                 continue;
             }
+            if settings.is_rehearsal && cluster.is_promoted() {
+                refusals.insert(subscription.name.clone(), crate::rules::REHEARSAL);
+                continue;
+            }
+
             let namespace = subscription.name.split('/').next().unwrap_or_default();
             let addresses =
                 match self.targets.check(&settings.push, &own, namespace, &push.endpoint) {

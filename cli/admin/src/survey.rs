@@ -2,7 +2,7 @@
 
 use crate::balancing::balance_at;
 use futures::future::BoxFuture;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 use tonic::Status;
 use weir_client::{Client, Cluster, Error};
@@ -23,6 +23,8 @@ pub struct Survey {
     pub silent: BTreeMap<u64, String>,
     /// Why brokers cannot use their changed settings, by id. Only administrators see that.
     pub reload_errors: BTreeMap<u64, String>,
+    /// Brokers that see a replica with committed records which its leader lacks.
+    pub diverged: BTreeSet<u64>,
     /// Reports of the leaders, by Raft group. Only administrators see that of the metadata.
     pub partitions: BTreeMap<u64, v1::PartitionStatus>,
     /// Report of the controller, if it has answered. Only administrators see it.
@@ -143,6 +145,9 @@ impl Survey {
     fn add_answer(&mut self, answer: v1::DescribeResponse) {
         if !answer.reload_error.is_empty() {
             self.reload_errors.insert(answer.broker, answer.reload_error);
+        }
+        if answer.diverged_partitions > 0 {
+            self.diverged.insert(answer.broker);
         }
         for status in answer.partitions {
             self.add(status);

@@ -144,6 +144,7 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
         (|s| partition(s).unrepaired_entries = 1, "RecordsDamaged"),
         (|s| s.metadata.topics[0].partitions[0].settled = false, "Moving"),
         (|s| s.metadata.rolled_back_brokers = vec![2], "VolumeRolledBack"),
+        (|s| s.diverged = [2].into(), "CommittedLogLost"),
         (|s| s.metadata.full_brokers = vec![2], "DiskFull"),
         (|s| s.metadata.damaged_brokers = vec![2], "StoreDamaged"),
         (|s| s.reload_errors = [1, 2].map(|id| (id, "invalid".into())).into(), "ReloadFailed"),

@@ -7079,9 +7079,12 @@ type DescribeResponse struct {
 	HealthyDigest *uint64 `protobuf:"fixed64,4,opt,name=healthy_digest,json=healthyDigest,proto3,oneof" json:"healthy_digest,omitempty"`
 	// Why the broker cannot use its changed settings or certificates; empty if it can. At most 1,000
 	// characters. Only administrators see it.
-	ReloadError   string `protobuf:"bytes,5,opt,name=reload_error,json=reloadError,proto3" json:"reload_error,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReloadError string `protobuf:"bytes,5,opt,name=reload_error,json=reloadError,proto3" json:"reload_error,omitempty"`
+	// Number of the partitions in which this broker sees that a replica has committed records which
+	// the leader lacks. Only administrators see it.
+	DivergedPartitions uint32 `protobuf:"varint,6,opt,name=diverged_partitions,json=divergedPartitions,proto3" json:"diverged_partitions,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -7147,6 +7150,13 @@ func (x *DescribeResponse) GetReloadError() string {
 		return x.ReloadError
 	}
 	return ""
+}
+
+func (x *DescribeResponse) GetDivergedPartitions() uint32 {
+	if x != nil {
+		return x.DivergedPartitions
+	}
+	return 0
 }
 
 // Status of a partition, as its leader reports it.
@@ -16213,7 +16223,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12%\n" +
-	"\x0eonly_unhealthy\x18\x03 \x01(\bR\ronlyUnhealthy\"\xee\x01\n" +
+	"\x0eonly_unhealthy\x18\x03 \x01(\bR\ronlyUnhealthy\"\x9f\x02\n" +
 	"\x10DescribeResponse\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x04R\x06broker\x128\n" +
 	"\n" +
@@ -16221,7 +16231,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"partitions\x12&\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12*\n" +
 	"\x0ehealthy_digest\x18\x04 \x01(\x06H\x00R\rhealthyDigest\x88\x01\x01\x12!\n" +
-	"\freload_error\x18\x05 \x01(\tR\vreloadErrorB\x11\n" +
+	"\freload_error\x18\x05 \x01(\tR\vreloadError\x12/\n" +
+	"\x13diverged_partitions\x18\x06 \x01(\rR\x12divergedPartitionsB\x11\n" +
 	"\x0f_healthy_digest\"\xbe\x04\n" +
 	"\x0fPartitionStatus\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +

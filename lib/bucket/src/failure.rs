@@ -9,14 +9,16 @@ use std::error::Error;
 use std::io;
 
 /// Error codes that AWS's SDKs retry whatever the status is.
-const TRANSIENT_CODES: [&str; 7] = [
+const TRANSIENT_CODES: [&str; 9] = [
     "BadDigest",
     "IDPCommunicationError",
     "InternalError",
+    "KMS.ThrottlingException",
     "PriorRequestNotComplete",
     "RequestTimeout",
     "SlowDown",
     "Throttling",
+    "ThrottlingException",
 ];
 
 /// How the library's errors begin if it gets no token from Google or Microsoft.

@@ -30,6 +30,8 @@ pub struct EngineSettings {
     pub archive_url: Option<String>,
     /// Whether the file has the section `standby`.
     pub is_standby: bool,
+    /// Whether that section asks for a promotion that leaves the source running.
+    pub is_rehearsal: bool,
 }
 
 impl EngineSettings {

@@ -1408,6 +1408,10 @@ pub struct DescribeResponse {
     /// characters. Only administrators see it.
     #[prost(string, tag = "5")]
     pub reload_error: ::prost::alloc::string::String,
+    /// Number of the partitions in which this broker sees that a replica has committed records which
+    /// the leader lacks. Only administrators see it.
+    #[prost(uint32, tag = "6")]
+    pub diverged_partitions: u32,
 }
 /// Status of a partition, as its leader reports it.
 #[derive(Clone, PartialEq, ::prost::Message)]

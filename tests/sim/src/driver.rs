@@ -91,7 +91,11 @@ impl World {
 
         let space = host.disk_space(self.now);
         let now = host.time(self.now);
+        let size = host.capacity.map(|all| (all, all.saturating_sub(host.kept_bytes())));
         let Some(first) = host.shards.first_mut() else { return };
+        if let Some((capacity, free)) = size {
+            first.node.set_disk_size(capacity, free);
+        }
         first.node.set_disk(space, u64::MAX, first.node.stored_bytes());
         first.node.set_rewrite_space(if space < DiskSpace::Spent { u64::MAX } else { 0 });
         first.has_input |= std::mem::replace(&mut host.reported_space, space) != space;

@@ -17,8 +17,6 @@ use weir_store::mem::MemStore;
 
 /// Age from which other brokers know a newer mark than that of a copy, ms.
 const OLD_COPY_MS: u64 = 2_000;
-/// Time without a message after which a broker may be replaced by one with its name, ms.
-const SILENCE_MS: u64 = 2_000;
 
 impl World {
     pub(crate) fn break_something(&mut self, faults: Faults) {
@@ -442,17 +440,18 @@ impl World {
             }
             self.joining[at].again_at = self.now + 1_000;
             self.joining[at].asked += 1;
-            let Joining { name, old, asked, .. } = &self.joining[at];
+            let Joining { name, asked, .. } = &self.joining[at];
             let feature_level_max = LEVEL_MAX.stored();
             let broker = Broker { name: name.clone(), feature_level_max, ..Default::default() };
             let known = meta.broker_named(name);
-            let silent = old.is_none_or(|old| {
-                self.hosts[&controller].node().is_some_and(|n| n.is_silent(old, SILENCE_MS))
-            });
+            let may_join =
+                self.hosts[&controller].node().is_some_and(|n| n.check_join(name).is_ok());
             let asked = Asked::Join(name.clone(), *asked);
             match known {
                 None => self.propose(controller, Asked::Administer, CommandKind::Expect(broker)),
-                Some(_) if silent => self.propose(controller, asked, CommandKind::Register(broker)),
+                Some(_) if may_join => {
+                    self.propose(controller, asked, CommandKind::Register(broker))
+                }
                 Some(_) => {}
             }
         }

@@ -130,10 +130,14 @@ impl Host {
         self.nodes().flat_map(Node::groups)
     }
 
+    /// Bytes of log of all shards.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        self.nodes().map(Node::kept_bytes).sum()
+    }
+
     /// The state of the disk at the simulated time `now`. Its last tenth is the reserve.
     pub(crate) fn disk_space(&self, now: u64) -> DiskSpace {
-        let kept_bytes = || self.nodes().map(Node::kept_bytes).sum::<u64>();
-        let tenths = self.capacity.map(|all| 10 * kept_bytes() / all);
+        let tenths = self.capacity.map(|all| 10 * self.kept_bytes() / all);
         match tenths {
             _ if self.low_until > now => self.low,
             Some(10..) => DiskSpace::Full,

@@ -11,6 +11,7 @@
 //! | `groups.rs` | members of a consumer group, and what their coordinator must answer |
 //! | `transactions/` | producers with transactions, and what readers may see of them |
 //! | `faults.rs`, `damage.rs`, `versions.rs` | faults, an administrator, damaged entries, and upgrades |
+//! | `mistakes.rs` | a person who makes mistakes, and undoes them |
 //! | `balancing.rs` | uneven load, new brokers and manual moves |
 //! | `compaction/` | a compacted topic, its keys, and the passes of each broker |
 //! | `policies.rs` | changes of a policy and a user, and the generations that brokers enforce |
@@ -38,6 +39,7 @@ mod host;
 mod inspect;
 mod large;
 pub mod memory;
+pub mod mistakes;
 mod network;
 mod oracle;
 pub mod points;

@@ -12,6 +12,7 @@ use weir_core::hash::mix;
 use weir_core::limits::BalanceLimits;
 use weir_core::machine::metadata::state::CleanupPolicy;
 use weir_sim::archive::{StandbyBucket, small_settings};
+use weir_sim::mistakes::Mistake;
 use weir_sim::{Faults, ShardCount, World};
 
 fn run(seed: u64) -> World {
@@ -348,6 +349,24 @@ fn memory_topics_stay_off_the_disk_and_use_no_offset_twice_whatever_breaks() {
     assert!(gone > 0 || counts.len() < 20);
 }
 
+/// Has a fifth as many schedules as the test of records, or `MISTAKE_RUNS`.
+#[test]
+fn no_mistake_loses_a_record_and_undoing_it_is_enough() {
+    let count = number("MISTAKE_RUNS").unwrap_or(runs().div_ceil(5));
+    let results = schedules(count, |seed| {
+        let mut world = World::new(seed, 5, 3).varied();
+        world.settle();
+        world.err(Mistake::ALL[seed as usize % Mistake::ALL.len()]);
+        world.finish();
+        world.faults
+    });
+
+    let sum = |kind| (kind, results.iter().filter_map(|faults| faults.get(kind)).sum::<u64>());
+    let sums = BTreeMap::from(["returned volume", "move without space"].map(sum));
+    println!("{} schedules with mistakes: {sums:?}", results.len());
+    assert!(sums.values().all(|sum| *sum > 0) || results.len() < 100);
+}
+
 /// Returns the reasons for which partitions have moved.
 fn run_with_balancing(seed: u64) -> BTreeSet<MoveReason> {
     let limits = BalanceLimits {
@@ -459,6 +478,26 @@ fn run_with_archive(seed: u64) -> World {
     }
     world.check_archive();
     world
+}
+
+/// Has a twentieth as many schedules as the test of records, or a quarter of `MISTAKE_RUNS`.
+#[test]
+fn no_record_leaves_the_disks_for_a_deleted_segment() {
+    let count = number("MISTAKE_RUNS").unwrap_or(runs().div_ceil(5)).div_ceil(4);
+    let deleted = schedules(count, |seed| {
+        let local_bytes = [1, 10_000, 30_000][seed as usize % 3];
+        let world =
+            World::new(seed, 3, 3).with_topics(|spec| spec.local_retention_bytes = local_bytes);
+        let mut world = world.varied().with_archive(archive_settings(seed));
+        world.run(14_000, Faults::None);
+
+        let deleted = world.delete_local_segments().len();
+        world.run(10_000, Faults::Crashes);
+        world.finish();
+        world.check_archive();
+        deleted
+    });
+    assert!(deleted.iter().sum::<usize>() > 0);
 }
 
 #[test]

@@ -1,18 +1,15 @@
 //! A standby's copy of a point: its journals and segments under the same names, and the point last.
 //! Every frame that the point needs is checked on the way.
 
-use super::{Archiver, ObjectKind};
+use super::{Archiver, Event, ObjectKind};
 use crate::format::{
-    Block, Footer, JournalName, ObjectWriter, Piece, PiecePlace, Point, StoredEntry, decode_frame,
-    point_key, segment_key,
+    JournalName, ObjectWriter, Piece, PiecePlace, Point, StoredEntry, frame_in, point_key,
+    segment_key,
 };
 use crate::{Archive, ArchiveError};
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use prost::Message;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use weir_core::archive::segments::{Segment, SegmentName};
 use weir_core::archive::takeover::NamedSegments;
 use weir_core::eraftpb::Entry;
@@ -24,6 +21,8 @@ const COPIES_MAX: usize = 8;
 /// Segments that the own bucket is known to have, by group. A base names all of them again.
 #[derive(Default)]
 pub(super) struct Copied {
+    /// Number of the point that was copied last. The names hold only while it is the newest.
+    point: u64,
     names: BTreeMap<u64, BTreeSet<SegmentName>>,
     /// False while a point of another generation is copied. Its logs may start earlier, and so need
     /// more of an index's segments.
@@ -43,7 +42,7 @@ impl Archiver {
         copied: &mut Copied,
     ) -> Result<(), ArchiveError> {
         copied.are_indexes_whole = earlier.is_none_or(|at| at.generations == point.generations);
-        if !copied.are_indexes_whole {
+        if !copied.are_indexes_whole || earlier.is_none_or(|at| at.number != copied.point) {
             copied.names.clear();
         }
 
@@ -57,8 +56,27 @@ impl Archiver {
             copied.names.entry(group).or_default().extend(named.segments.iter().map(|at| at.name));
         }
 
+        copied.point = point.number;
         let object = ObjectWriter::of(point_key(point.number), point);
         self.upload(ObjectKind::Point, object).await
+    }
+
+    /// Copies again what the own bucket has lost of a point.
+    pub(super) async fn complete_copy(
+        &self,
+        source: &Archive,
+        point: &Point,
+    ) -> Result<(), ArchiveError> {
+        match self.find_all_segments(point).await {
+            Err(error) if error.is_damage() => {
+                self.host.report(Event::Failed("find a copied object", error));
+            }
+            found => return found,
+        }
+
+        let (named, _) = self.copy_journals(source, point, None).await?;
+        self.copy_segments(source, point, &named, &Copied::default()).await?;
+        self.find_all_segments(point).await
     }
 
     /// Follows the pieces of each group back to a base, or to the earlier point. Also returns the
@@ -188,27 +206,9 @@ impl Archiver {
                 return Ok(());
             }
 
-            let footer = segment.footer_position..segment.object_bytes();
-            let _memory = self.host.reserve(footer.end).await;
-            let checked = async {
-                let object = source.whole(&key).await?;
-                for place in frame_in::<Footer>(&key, &object, footer)?.blocks {
-                    frame_in::<Block>(&key, &object, place.range())?;
-                }
-                Ok::<_, ArchiveError>(object)
-            };
-            let object = checked.await.map_err(|error| error.with_offsets(&segment.extent))?;
+            let _memory = self.host.reserve(segment.object_bytes()).await;
+            let object = source.checked_segment(group, &segment).await?;
             self.upload(ObjectKind::Segment, ObjectWriter::copy_of(key, object)).await
         })
     }
-}
-
-fn frame_in<M: Message + Default>(
-    key: &str,
-    object: &Bytes,
-    range: Range<u64>,
-) -> Result<M, ArchiveError> {
-    let frame = object.get(range.start as usize..range.end as usize);
-    let frame = frame.ok_or_else(|| ArchiveError::damaged(key, "it ends too early"))?;
-    decode_frame(key, object.slice_ref(frame))
 }

@@ -33,8 +33,8 @@ pub enum Event {
     Measured(ArchiveBytes),
     /// A sweep has deleted this many objects.
     Swept(u64),
-    /// The standby has become the owner of its archive, and has its topics.
-    Promoted,
+    /// The standby has become the owner of its archive, and has the topics of this point.
+    Promoted(u64),
     /// Work has failed, and is repeated later. The text completes "cannot".
     Failed(&'static str, ArchiveError),
 }

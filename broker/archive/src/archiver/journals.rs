@@ -30,6 +30,7 @@ struct Part {
 impl Archiver {
     /// Writes what it can in half the time of a hold, and then ends the holds.
     pub(super) async fn journal(&self, mut order: JournalOrder) -> Journaled {
+        self.shared.lock().checks.doubts += u64::from(order.follows_gap);
         self.set_recorded(order.archive, std::mem::take(&mut order.recorded));
 
         let mut groups = BTreeMap::new();
@@ -50,7 +51,8 @@ impl Archiver {
         if let Some(error) = &error {
             self.host.report(Event::Failed("upload a journal", error.clone()));
         }
-        Journaled { groups, obstacle: error.map(Into::into) }
+        let obstacle = error.map(Into::into).or_else(|| self.shared.lock().checks.obstacle());
+        Journaled { groups, obstacle }
     }
 
     async fn write_journals(

@@ -80,6 +80,9 @@ pub(super) struct JournalOrder {
     /// How far the segments of the parent reach, for the groups that the broker leads.
     #[prost(message, required, tag = "5")]
     pub(super) recorded: GroupOffsets,
+    /// Whether the bucket has lost its last points, and so perhaps segments.
+    #[prost(bool, tag = "6")]
+    pub(super) follows_gap: bool,
 }
 
 #[derive(Clone, Copy, prost::Message)]

@@ -9,11 +9,13 @@
 //! | `pause.rs`, `points.rs` | the controller's way to a point |
 //! | `sweep.rs` | the horizon, and the deletion of what only earlier points need |
 //! | `tiering.rs` | the relief of a disk that fills up, and the indexes that retention needs |
+//! | `checks.rs` | the proof that the bucket still has the segments of the partitions that are led here |
 //! | `standby.rs`, `copying.rs` | a standby's copy of its source, and the fence of a promotion |
 //! | `takeover.rs`, `seeding.rs` | the first point of a promoted cluster, and the logs of its replicas |
 //! | `status.rs` | what the controller reports |
 //! | `host.rs`, `messages.rs` | the broker, and the questions to other ones |
 
+mod checks;
 mod copying;
 mod host;
 mod journals;
@@ -46,6 +48,9 @@ use weir_core::archive::points::{CallId, ClosingId, PointLimits, Request};
 use weir_core::ids::BrokerId;
 use weir_core::node::Node;
 
+/// Limit of the journals that stay in memory while many groups are read.
+const JOURNAL_CACHE_BYTES: u64 = 32 << 20;
+
 /// What an archiver does.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -68,6 +73,11 @@ struct Shared {
     seen_archive: u64,
     /// Whether the store has refused a second creation.
     is_probed: bool,
+    /// The key of a probe that the store has refused to delete.
+    kept_probe: Option<String>,
+    /// Why sweeps keep failing.
+    sweep_failure: Option<ArchiveError>,
+    checks: checks::Checks,
     /// The point that this broker has created last, while it is the controller.
     newest: Option<Arc<Point>>,
     /// The id of an archive, and the horizon that its next point should record.
@@ -122,6 +132,8 @@ impl Archiver {
             self.take_points(),
             self.sweep(),
             self.relieve_disk(),
+            self.verify_cuts(),
+            self.find_losses(),
             self.refine_indexes(),
             self.seed_replicas(),
             self.fence_late()
@@ -146,6 +158,7 @@ impl Archiver {
             }
             QuestionKind::Replace(offsets) => {
                 self.call_groups(offsets, Node::replace_segments);
+                self.shared.lock().checks.doubts += 1;
                 return Some(ReplyKind::Present(true));
             }
             QuestionKind::FindCold(except) => {
@@ -171,6 +184,23 @@ impl Archiver {
             Reply::decode(reply).map_err(|error| error.to_string())?.kind
         };
         reply.ok_or_else(|| "it has no answer".to_owned())
+    }
+
+    /// Concatenates a list of all shards. One that has stopped adds nothing.
+    async fn in_all_shards<T: Send + 'static>(
+        &self,
+        list: impl Fn(&mut Node) -> Vec<T> + Clone + Send + 'static,
+    ) -> Vec<T> {
+        let mut all = Vec::new();
+        for shard in 0..self.host.shards().count() {
+            all.extend(self.host.in_shard(shard, list.clone()).await.unwrap_or_default());
+        }
+        all
+    }
+
+    /// Returns the archive for one attempt to read many groups.
+    fn bulk_reader(&self) -> Archive {
+        self.archive.with_journal_cache(JOURNAL_CACHE_BYTES)
     }
 
     /// Creates an object whose key nobody else should have.

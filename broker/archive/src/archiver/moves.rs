@@ -4,10 +4,10 @@ use super::Archiver;
 use super::messages::{ColdGroup, QuestionKind, ReplyKind};
 use super::ownership::Newest;
 use crate::ArchiveError;
-use crate::format::{GroupRecord, Point, Root, SEGMENTS, segment_key};
+use crate::format::{GroupRecord, Point, Root, SEGMENTS};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::machine::metadata::state::{ArchiveClaim, Assignment, MetadataState};
 
@@ -132,22 +132,20 @@ impl Archiver {
         )))
     }
 
-    async fn find_all_segments(&self, point: &Point) -> Result<(), ArchiveError> {
-        let sizes = &BTreeMap::from_iter(self.archive.list(SEGMENTS).await?);
+    /// Fails unless the bucket has all objects of a point.
+    pub(super) async fn find_all_segments(&self, point: &Point) -> Result<(), ArchiveError> {
+        let sizes = &self.archive.sizes(SEGMENTS).await?;
+        let reader = &self.bulk_reader();
 
         let find = |(id, record): (u64, GroupRecord)| async move {
             let group = RaftGroupId(id);
-            let (recovered, _memory) = self.read_group(group, &record).await?;
+            let (recovered, _memory) = self.read_group(reader, group, &record).await?;
             let Some(state) = recovered.machine.partition() else { return Ok(()) };
 
             let listed = state.segments.segments_in(point.archive);
-            for segment in self.archive.expand(group, listed, state.cut.offset).await? {
-                let key = segment_key(group, segment.name);
-                if sizes.get(&key) != Some(&segment.object_bytes()) {
-                    return Err(ArchiveError::missing(&key));
-                }
-            }
-            Ok(())
+            let found = &mut sizes.get(&group).cloned().unwrap_or_default();
+            let missing = self.archive.find_missing(group, listed, state.cut.offset, found).await?;
+            missing.into_iter().next().map_or(Ok(()), |first| Err(first.error))
         };
         stream::iter(point.groups.clone())
             .map(find)

@@ -114,7 +114,8 @@ impl Archiver {
         Ok(id)
     }
 
-    /// Refuses a store that overwrites objects, or lets none be deleted.
+    /// Refuses a store that overwrites objects. One with a retention policy deletes the probe only
+    /// at a sweep.
     pub(super) async fn probe(&self) -> Result<(), ArchiveError> {
         if self.shared.lock().is_probed {
             return Ok(());
@@ -124,7 +125,8 @@ impl Archiver {
         let probe = |id| ObjectWriter::of(key.clone(), &Root { id, ..Default::default() });
         let is_exclusive =
             self.archive.create(probe(1)).await? && !self.archive.create(probe(2)).await?;
-        self.archive.objects.delete(&key).await.map_err(ArchiveError::Bucket)?;
+        let is_deleted = self.archive.objects.delete(&key).await.is_ok();
+        self.shared.lock().kept_probe = (!is_deleted).then_some(key);
         if !is_exclusive {
             let text = "the store overwrites an object that it should only create; use one that \
                         honours If-None-Match";

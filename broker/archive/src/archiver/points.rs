@@ -21,7 +21,7 @@ use weir_core::shards::FIRST_SHARD;
 const CHECK_MS: u64 = 250;
 /// Longest time after which a point that has failed is tried again.
 const RETRY_MS_MAX: u64 = 5_000;
-/// Longest time between two rounds of a standby, and between the points that change a role.
+/// Longest time between two rounds of a promotion, and between the points that change a role.
 const SWITCH_MS_MAX: u64 = 500;
 
 /// What the controller knows before it asks the bucket.
@@ -75,10 +75,13 @@ impl Archiver {
 
             if let Some(standby) = standby {
                 let outcome = self.stand_by(standby, &office.meta, &mut following).await;
-                due_ms = self.host.now_ms() + interval_ms.min(SWITCH_MS_MAX);
-                if outcome.is_err() {
-                    due_ms += interval_ms.min(SWITCH_MS_MAX);
-                }
+                let pause_ms = match (&outcome, standby.promotion) {
+                    (Ok(_), None) => following.pause_ms(interval_ms, self.host.now_ms()),
+                    (Err(_), None) => interval_ms.min(RETRY_MS_MAX),
+                    (Ok(_), Some(_)) => interval_ms.min(SWITCH_MS_MAX),
+                    (Err(_), Some(_)) => 2 * interval_ms.min(SWITCH_MS_MAX),
+                };
+                due_ms = self.host.now_ms() + pause_ms;
                 self.record_round(outcome);
                 continue;
             }
@@ -106,14 +109,14 @@ impl Archiver {
         shared.status = None;
     }
 
-    /// `outcome` is true once the standby is promoted.
-    fn record_round(&self, outcome: Result<bool, ArchiveError>) {
+    /// `outcome` has the number of the point from which a promoted standby continues.
+    fn record_round(&self, outcome: Result<Option<u64>, ArchiveError>) {
         match outcome {
-            Ok(true) => {
+            Ok(Some(point)) => {
                 self.leave_office();
-                self.host.report(Event::Promoted);
+                self.host.report(Event::Promoted(point));
             }
-            Ok(false) => self.shared.lock().status.iter_mut().for_each(Tracker::followed),
+            Ok(None) => self.shared.lock().status.iter_mut().for_each(Tracker::followed),
             Err(error) => {
                 self.host.report(Event::Failed("follow the source", error.clone()));
                 self.shared.lock().status.iter_mut().for_each(|at| at.failed(error.clone()));
@@ -190,7 +193,9 @@ impl Archiver {
         let confirmed_ms = self.host.in_shard(FIRST_SHARD, |node| node.confirmed_ms()).await?;
         let time_ms = confirmed_ms.max(parent.map(|parent| parent.time_ms));
         let mark = PointMark { number: claim.number, time_ms: time_ms.unwrap_or(0) };
-        let journals = self.collect_journals(archive, meta, mark, &noted, parent).await;
+        let follows_gap = claim.number > newest.number + 1 || known.number > newest.number;
+        let order = JournalOrder { archive, point: mark, follows_gap, ..Default::default() };
+        let journals = self.collect_journals(order, meta, &noted, parent).await;
 
         let mut obstacle = journals.obstacle.clone();
         let mut point = assemble(&claim, meta, mark, &noted, parent, journals);
@@ -207,24 +212,19 @@ impl Archiver {
 
         self.upload(ObjectKind::Point, ObjectWriter::of(point_key(point.number), &point)).await?;
         self.archive.confirm_creation(&point).await?;
-        Ok((point.into(), obstacle))
+        Ok((point.into(), obstacle.or_else(|| self.shared.lock().sweep_failure.clone())))
     }
 
     /// Every broker that has reported gets an order, because that ends its holds.
     async fn collect_journals(
         &self,
-        archive: u64,
+        common: JournalOrder,
         meta: &MetadataState,
-        point: PointMark,
         noted: &verdict::Point,
         parent: Option<&Point>,
     ) -> Journals {
-        let order = |holds: &Vec<u64>| JournalOrder {
-            archive,
-            point,
-            holds: holds.clone(),
-            ..Default::default()
-        };
+        let JournalOrder { archive, point, .. } = common;
+        let order = |holds: &Vec<u64>| JournalOrder { holds: holds.clone(), ..common.clone() };
         let mut orders =
             BTreeMap::from_iter(noted.holds.iter().map(|(at, holds)| (*at, order(holds))));
 

@@ -1,8 +1,8 @@
 //! Gives the first replicas of recovered groups their logs.
 
 use super::{Archiver, Event};
-use crate::ArchiveError;
 use crate::format::{BlockPlace, GroupRecord, Point, point_key};
+use crate::{Archive, ArchiveError};
 use futures::{StreamExt as _, stream};
 use std::ops::Range;
 use std::sync::Arc;
@@ -38,15 +38,14 @@ impl Archiver {
 
     /// A damaged group does not keep the others from being recovered.
     async fn seed_all(&self) -> Result<(), ArchiveError> {
-        let mut seeds = Vec::new();
-        for shard in 0..self.host.shards().count() {
-            seeds.extend(self.host.in_shard(shard, |node| node.seeds()).await?);
-        }
+        let seeds = self.in_all_shards(|node| node.seeds()).await;
         let Some(number) = seeds.first().map(|seed| seed.recovery.point) else { return Ok(()) };
 
         let point = self.archive.point(number).await?;
-        let mut outcomes =
-            stream::iter(seeds).map(|seed| self.seed(seed, &point)).buffer_unordered(GROUPS_MAX);
+        let reader = self.bulk_reader();
+        let mut outcomes = stream::iter(seeds)
+            .map(|seed| self.seed(&reader, seed, &point))
+            .buffer_unordered(GROUPS_MAX);
         let mut all = Ok(());
         while let Some(outcome) = outcomes.next().await {
             all = all.and(outcome);
@@ -57,18 +56,19 @@ impl Archiver {
     /// Reads a group, with the memory for it and for a download.
     pub(super) async fn read_group(
         &self,
+        reader: &Archive,
         group: RaftGroupId,
         record: &GroupRecord,
     ) -> Result<(RecoveredGroup, Box<dyn Send>), ArchiveError> {
         let blocks = BLOCKS_AT_ONCE as u64 * self.settings.limits.block_bytes;
         let memory = self.host.reserve(record.chain.bytes + blocks).await;
-        Ok((self.archive.group(group, record).await?, memory))
+        Ok((reader.group(group, record).await?, memory))
     }
 
-    async fn seed(&self, seed: Seed, point: &Point) -> Result<(), ArchiveError> {
+    async fn seed(&self, reader: &Archive, seed: Seed, point: &Point) -> Result<(), ArchiveError> {
         let missing = || ArchiveError::damaged(&point_key(point.number), "it lacks a partition");
         let record = point.groups.get(&seed.group.0).ok_or_else(missing)?;
-        let (mut group, _memory) = self.read_group(seed.group, record).await?;
+        let (mut group, _memory) = self.read_group(reader, seed.group, record).await?;
         self.restore_tombstones(point, seed.group, &mut group).await?;
         let seed = Arc::new(seed);
 

@@ -88,18 +88,15 @@ impl Archiver {
                 let earlier = self.merged_batches(group, merged).await?;
                 self.store(self.encode_batches(group, writer(), earlier, batches).await?.0).await?
             }
-            Material::Replacement(mut batches) => {
-                let mut segments = Vec::new();
-                while !batches.is_read() {
-                    let encoded;
-                    (encoded, batches) =
-                        self.encode_batches(group, writer(), Vec::new(), batches).await?;
-                    segments.push(self.store(encoded).await?);
-                }
+            Material::Replacement(batches) => {
+                let segments = self.store_all(group, &writer, batches).await?;
                 match segments[..] {
                     [only] => only,
                     _ => self.store(writer().with_segments(segments)).await?,
                 }
+            }
+            Material::Patch { index, batches } => {
+                self.patch(group, &writer, index, batches).await?
             }
         };
         drop(memory);
@@ -107,6 +104,47 @@ impl Archiver {
         let archived = Some(Archived { archive, segment: Some(segment) }.into());
         let record = Control { archived, ..Default::default() };
         self.host.control(group, name.term, record).await.map_err(ArchiveError::Interrupted)
+    }
+
+    /// Uploads batches as one segment or several.
+    async fn store_all(
+        &self,
+        group: RaftGroupId,
+        writer: &(dyn Fn() -> SegmentWriter + Sync),
+        mut batches: Batches,
+    ) -> Result<Vec<Segment>, ArchiveError> {
+        let mut segments = Vec::new();
+        while !batches.is_read() {
+            let encoded;
+            (encoded, batches) = self.encode_batches(group, writer(), Vec::new(), batches).await?;
+            segments.push(self.store(encoded).await?);
+        }
+        Ok(segments)
+    }
+
+    /// Replaces one segment below an index, and so each index above it. Returns the highest one.
+    async fn patch(
+        &self,
+        group: RaftGroupId,
+        writer: &(dyn Fn() -> SegmentWriter + Sync),
+        index: Segment,
+        batches: Batches,
+    ) -> Result<Segment, ArchiveError> {
+        let offsets = batches.offsets();
+        let path = self.archive.expand_within(group, &[index], offsets.clone(), 1).await;
+        let path = path.map_err(|unreadable| unreadable.error)?;
+
+        let mut new = self.store_all(group, writer, batches).await?;
+        if new[0].extent.start != offsets.start {
+            return Err(ArchiveError::Interrupted("compaction has merged its batches".to_owned()));
+        }
+        for (above, replaced) in path.iter().zip(&path[1..]).rev() {
+            let mut below = self.archive.footer(group, above).await?.segments;
+            let at = below.iter().position(|at| at == replaced).expect("objects never change");
+            below.splice(at..=at, new);
+            new = vec![self.store(writer().with_segments(below)).await?];
+        }
+        Ok(new[0])
     }
 
     async fn store(&self, writer: SegmentWriter) -> Result<Segment, ArchiveError> {

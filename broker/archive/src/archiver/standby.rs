@@ -4,14 +4,22 @@
 use super::copying::Copied;
 use super::ownership::Newest;
 use super::{Archiver, Event, ObjectKind};
-use crate::format::{ObjectWriter, Point, ROOT, point_key};
+use crate::format::{GroupRecord, ObjectWriter, Point, ROOT, point_key};
 use crate::{Archive, ArchiveError};
 use std::sync::Arc;
+use weir_core::ids::METADATA_GROUP;
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::shards::FIRST_SHARD;
 
-/// Rounds after which both buckets are listed again. In between, only the next numbers are read.
-const ROUNDS_UNLISTED_MAX: u32 = 60;
+/// Both buckets are listed again after this time without a new point, but three intervals at least.
+/// In between, only the next numbers are read.
+const QUIET_MS_MIN: u64 = 30_000;
+/// Longest time between two listings.
+const UNLISTED_MS_MAX: u64 = 3_600_000;
+/// Rounds after which the source's metadata is read again.
+const METADATA_ROUNDS: u32 = 60;
+/// Intervals by which the point of `exact` may be older than the newest one.
+const EXACT_INTERVALS_MAX: u64 = 6;
 /// In a bucket of copies, a generation begins at a multiple of this. A copy that arrives late, and
 /// the points that the source has created since, then have lower numbers.
 const GENERATION_GAP: u64 = 1_000_000;
@@ -51,6 +59,31 @@ pub(super) struct Following {
     rounds: u32,
     /// The metadata of a recent point.
     recent: Option<Arc<MetadataState>>,
+    /// Monotonic time of the last listing.
+    listed_ms: u64,
+    /// The same for the last new point of the source.
+    advanced_ms: u64,
+    /// Whether the last round has found nothing wrong.
+    is_well: bool,
+    /// The doubts after which the own bucket had all objects.
+    settled_doubts: Option<u64>,
+}
+
+impl Following {
+    /// Time until the next round without a promotion. It begins just before the next point is due.
+    pub(super) fn pause_ms(&self, interval_ms: u64, now_ms: u64) -> u64 {
+        let tenth = interval_ms / 10;
+        (self.advanced_ms + 9 * tenth).saturating_sub(now_ms).max(tenth)
+    }
+
+    fn forget_outdated(&mut self, interval_ms: u64, now_ms: u64) {
+        let quiet_ms = now_ms - self.advanced_ms.max(self.listed_ms);
+        if quiet_ms > QUIET_MS_MIN.max(3 * interval_ms) || now_ms - self.listed_ms > UNLISTED_MS_MAX
+        {
+            let Self { copied, settled_doubts, .. } = std::mem::take(self);
+            *self = Self { copied, settled_doubts, listed_ms: now_ms, ..Default::default() };
+        }
+    }
 }
 
 fn refused(text: impl Into<String>) -> ArchiveError {
@@ -62,18 +95,26 @@ fn no_point() -> ArchiveError {
 }
 
 impl Archiver {
-    /// Does one round. Returns true once the cluster is promoted.
+    /// Does one round. Once the cluster is promoted, it returns the number of the point that it continues.
     pub(super) async fn stand_by(
         &self,
         standby: &Standby,
         meta: &MetadataState,
         known: &mut Following,
-    ) -> Result<bool, ArchiveError> {
-        known.rounds += 1;
-        if known.rounds > ROUNDS_UNLISTED_MAX {
-            *known = Following { copied: std::mem::take(&mut known.copied), ..Default::default() };
+    ) -> Result<Option<u64>, ArchiveError> {
+        known.forget_outdated(self.settings.interval_ms, self.host.now_ms());
+        if std::mem::take(&mut known.is_well) {
+            let source = standby.source.as_ref().unwrap_or(&self.archive);
+            let Some(next) = source.find_point(known.source.number + 1).await? else {
+                known.is_well = true;
+                return Ok(None);
+            };
+            known.source = Arc::new(next).into();
+            known.advanced_ms = self.host.now_ms();
         }
 
+        known.rounds += 1;
+        known.recent.take_if(|_| known.rounds.is_multiple_of(METADATA_ROUNDS));
         self.probe().await?;
         known.own = self.find_newest(&self.archive, &known.own).await?;
         if let Some(own) = known.own.point.clone() {
@@ -91,9 +132,11 @@ impl Archiver {
                 Some(recent) => recent,
                 None => known.recent.insert(self.read_source(meta, &newest).await?),
             };
-            return self.check_recovery(meta, recent, &newest).map(|()| false);
+            self.check_recovery(meta, recent, &newest)?;
+            known.is_well = true;
+            return Ok(None);
         };
-        let chosen = choose_in(&self.archive, promotion, &newest).await?;
+        let chosen = self.choose(promotion, &newest).await?;
 
         // Only a listing finds the point if its creation seems to fail.
         let last = std::mem::take(&mut known.own).number;
@@ -105,14 +148,14 @@ impl Archiver {
         self.finish_promotion(&first).await
     }
 
-    async fn finish_promotion(&self, own: &Point) -> Result<bool, ArchiveError> {
+    async fn finish_promotion(&self, own: &Point) -> Result<Option<u64>, ArchiveError> {
         if own.recovery_term == 0 {
             return Err(refused(
                 "this cluster has written points to its url before it became a standby; choose an \
                  empty url",
             ));
         }
-        self.import(own).await.map(|()| true)
+        self.import(own).await.map(|()| Some(own.parent))
     }
 
     /// Follows the source. That may be lost with its region, so a promotion that names the cluster
@@ -158,14 +201,23 @@ impl Archiver {
         let newest = known.source.point.clone().ok_or_else(no_point)?;
         self.show_owner(&newest);
         self.check_own_bucket(source, &newest, known.own.point.as_deref()).await?;
+        let doubts = Some(self.shared.lock().checks.doubts);
+        let may_lack_objects = known.own.point.is_some() && known.settled_doubts != doubts;
         self.copy_newest(standby, newest.clone(), known).await?;
+        if may_lack_objects && standby.source.is_some() {
+            self.complete_copy(source, &newest).await?;
+        }
+        known.settled_doubts = doubts;
 
         let Some(promotion) = standby.promotion else { return Ok(()) };
         check_replaced(standby, meta, &newest)?;
         if standby.replaces.is_none() || newest.owner() == meta.cluster_id {
             return Ok(());
         }
-        let chosen = choose_in(&self.archive, promotion, &newest).await?;
+        let chosen = self.choose(promotion, &newest).await?;
+        if standby.source.is_some() {
+            self.complete_copy(source, &chosen).await?;
+        }
         let recovered = self.read_source(meta, &chosen).await?;
         self.check_recovery(meta, &recovered, &chosen)?;
 
@@ -181,6 +233,28 @@ impl Archiver {
         };
         known.source = fence.clone().into();
         self.copy_newest(standby, fence, known).await
+    }
+
+    /// Refuses an exact point that lacks much more than an interval. That choice is a person's.
+    async fn choose(&self, promotion: Promotion, newest: &Point) -> Result<Point, ArchiveError> {
+        let chosen = choose_in(&self.archive, promotion, newest).await?;
+        let behind_ms = newest.time_ms.saturating_sub(chosen.time_ms);
+        let is_behind = |(id, record): (&u64, &GroupRecord)| {
+            let earlier = chosen.groups.get(id).map(|record| record.chain.index);
+            *id != METADATA_GROUP.0 && earlier != Some(record.chain.index)
+        };
+
+        let is_old = behind_ms > EXACT_INTERVALS_MAX * self.settings.interval_ms;
+        if promotion == Promotion::Exact && is_old && newest.groups.iter().any(is_behind) {
+            return Err(refused(format!(
+                "the newest exact point {exact} is {} s older than point {}; promote {exact} to give \
+                 up what is newer, or latest to keep it, perhaps with transactions in part",
+                behind_ms / 1_000,
+                newest.number,
+                exact = chosen.number,
+            )));
+        }
+        Ok(chosen)
     }
 
     /// Refuses an own bucket whose points are not the source's, because a copy would fence the

@@ -1,14 +1,15 @@
 //! The only deletions: those of objects that no recoverable point needs. A point records the new
 //! horizon before anything is deleted, and nothing is judged by its age or by the present state.
 
+use super::checks::Sizes;
 use super::messages::QuestionKind;
 use super::points::is_lost_history;
 use super::{Archiver, Event, Role};
-use crate::ArchiveError;
-use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_key, segment_of};
+use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_key};
+use crate::{Archive, ArchiveError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
-use weir_core::archive::segments::{Segment, SegmentName};
+use weir_core::archive::segments::SegmentName;
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
 
 /// Longest time between two sweeps. With a shorter history, it is that history.
@@ -18,12 +19,9 @@ const RETRY_DIVISOR: u64 = 100;
 /// Limit of a sweep's requests at one time.
 const REQUESTS_MAX: usize = 8;
 
-/// The sizes of the segments that the bucket has of one group.
-type Sizes = BTreeMap<SegmentName, u64>;
-
 impl Archiver {
     pub(super) async fn sweep(&self) {
-        let mut swept = None;
+        let (mut swept, mut has_failed) = (None, false);
         loop {
             self.host.sleep(self.settings.interval_ms).await;
             let Some(newest) = self.shared.lock().newest.clone() else { continue };
@@ -35,6 +33,13 @@ impl Archiver {
             } else {
                 self.delete_before_horizon(&newest).await.inspect(|()| swept = Some(horizon))
             };
+
+            // One failure may be chance.
+            let failure = outcome.clone().err().filter(|at| matches!(at, ArchiveError::Bucket(_)));
+            let is_repeated = std::mem::replace(&mut has_failed, failure.is_some());
+            self.shared.lock().sweep_failure = failure
+                .filter(|_| is_repeated)
+                .map(|error| ArchiveError::Bucket(format!("cannot delete old objects: {error}")));
 
             if let Err(error) = outcome {
                 // Damage would not go away, but a later horizon may not need that object.
@@ -115,6 +120,8 @@ impl Archiver {
         deleted += self.delete(journals.filter(is_old).collect()).await?;
 
         deleted += self.delete(self.unlisted_segments(&horizon, newest.losses).await?).await?;
+        let probe = self.shared.lock().kept_probe.take();
+        deleted += self.delete(Vec::from_iter(probe)).await?;
         self.host.report(Event::Swept(deleted));
         Ok(())
     }
@@ -163,22 +170,19 @@ impl Archiver {
             return Ok(Vec::new());
         }
 
-        let partitions = meta.groups.iter().filter(|(_, assignment)| assignment.topic != 0);
-        let mut found =
-            BTreeMap::from_iter(partitions.map(|(id, _)| (RaftGroupId(*id), Sizes::new())));
-        for (key, bytes) in self.archive.list(SEGMENTS).await? {
-            if let Some((group, name)) = segment_of(&key) {
-                found.entry(group).or_default().insert(name, bytes);
-            }
+        let mut found = self.archive.sizes(SEGMENTS).await?;
+        for (id, _) in meta.groups.iter().filter(|(_, assignment)| assignment.topic != 0) {
+            found.entry(RaftGroupId(*id)).or_default();
         }
         found.retain(|group, _| {
             horizon.groups.get(&group.0).is_none_or(|at| !is_lost_history(*group, at, meta))
         });
 
+        let reader = &self.bulk_reader();
         let judge = |(group, found): (RaftGroupId, Sizes)| async move {
             let verdict = match meta.is_deleted(group) {
                 true => Ok((found.into_keys().collect(), None)),
-                false => self.compare_segments(horizon, group, found).await,
+                false => self.compare_segments(reader, horizon, group, found).await,
             };
             (group, verdict)
         };
@@ -197,6 +201,9 @@ impl Archiver {
                 Err(error) => return Err(error),
             }
         }
+
+        // A standby has no leaders, and copies the segments again itself.
+        self.shared.lock().checks.doubts += u64::from(!damaged.is_empty());
         self.tell_leaders(damaged, QuestionKind::Replace).await?;
         Ok(unlisted)
     }
@@ -205,44 +212,26 @@ impl Archiver {
     /// segment that is missing, has another size, or is an index that cannot be read.
     async fn compare_segments(
         &self,
+        reader: &Archive,
         horizon: &Point,
         group: RaftGroupId,
         mut found: Sizes,
     ) -> Result<(Vec<SegmentName>, Option<u64>), ArchiveError> {
         let Some(record) = horizon.groups.get(&group.0) else { return Ok(Default::default()) };
-        let machine = self.archive.group(group, record).await?.machine;
+        let machine = reader.group(group, record).await?.machine;
         let state = machine.partition().filter(|state| state.segments.archive() == horizon.archive);
         let Some(state) = state else { return Ok(Default::default()) };
 
-        let mut damaged = None;
-        let mut knows_all_names = true;
-        for listed in state.segments.segments() {
-            let segments = match self.archive.expand(group, &[*listed], state.cut.offset).await {
-                Err(error) if error.is_damage() => {
-                    self.host.report(Event::Failed("read an index", error));
-                    damaged = Some(listed.extent.end - 1);
-                    knows_all_names = false;
-                    continue;
-                }
-                expanded => expanded?,
-            };
-
-            for segment in segments {
-                if found.remove(&segment.name) != Some(segment.object_bytes()) {
-                    self.report_missing(group, &segment);
-                    damaged = Some(segment.extent.end - 1);
-                }
-            }
+        let listed = state.segments.segments();
+        let missing =
+            self.archive.find_missing(group, listed, state.cut.offset, &mut found).await?;
+        for lost in &missing {
+            self.host.report(Event::Failed("find a segment", lost.error.clone()));
         }
 
+        let knows_all_names = missing.iter().all(|lost| lost.segment.level == 0);
         let last = state.segments.last_name();
         let unlisted = found.into_keys().filter(|name| knows_all_names && *name <= last);
-        Ok((unlisted.collect(), damaged))
-    }
-
-    fn report_missing(&self, group: RaftGroupId, segment: &Segment) {
-        let key = segment_key(group, segment.name);
-        let error = ArchiveError::damaged(&key, "it is missing, or has another size");
-        self.host.report(Event::Failed("find a segment", error.with_offsets(&segment.extent)));
+        Ok((unlisted.collect(), missing.last().map(|lost| lost.segment.extent.end - 1)))
     }
 }

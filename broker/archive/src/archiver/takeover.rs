@@ -98,7 +98,8 @@ impl Archiver {
             PointMark { number, time_ms: now_ms.ok_or_else(unconfirmed)?.max(newest.time_ms) };
 
         let mut takeover = Takeover::new(source, own, chosen.generation()..newest.generation() + 1);
-        let mut groups = std::pin::pin!(self.read_groups(chosen, takeover.groups()));
+        let reader = &self.bulk_reader();
+        let mut groups = std::pin::pin!(self.read_groups(reader, chosen, takeover.groups()));
         while let Some((id, group, _memory)) = groups.try_next().await? {
             let record = chosen.groups.get(&id.0);
             let is_unproven = |group: RaftGroupId| chosen.unproven.contains(&group.0);
@@ -106,7 +107,7 @@ impl Archiver {
             takeover.add(id, &group.machine, record.map_or(0, |at| at.leader_term), is_proven);
         }
 
-        let mut groups = self.continue_groups(chosen, &takeover, mark).await?;
+        let mut groups = self.continue_groups(reader, chosen, &takeover, mark).await?;
         groups.insert(METADATA_GROUP.0, chosen.groups[&METADATA_GROUP.0]);
         let earlier_exact = chosen.newest_exact.filter(|exact| exact.number >= newest.horizon);
         let first = Point {
@@ -137,12 +138,13 @@ impl Archiver {
     /// A group that the point lacks begins with its empty checkpoint.
     fn read_groups<'a>(
         &'a self,
+        reader: &'a Archive,
         point: &'a Point,
         groups: Vec<(RaftGroupId, Checkpoint)>,
     ) -> impl futures::Stream<Item = Result<Read, ArchiveError>> + 'a {
         let read = move |(id, base): (RaftGroupId, Checkpoint)| async move {
             if let Some(record) = point.groups.get(&id.0) {
-                let (group, memory) = self.read_group(id, record).await?;
+                let (group, memory) = self.read_group(reader, id, record).await?;
                 return Ok((id, group, memory));
             }
 
@@ -157,6 +159,7 @@ impl Archiver {
     /// Journals the entries that follow each group.
     async fn continue_groups(
         &self,
+        reader: &Archive,
         chosen: &Point,
         takeover: &Takeover,
         mark: PointMark,
@@ -168,7 +171,7 @@ impl Archiver {
         let (mut journal, mut object) = new_journal();
         let mut records = BTreeMap::new();
 
-        let mut groups = std::pin::pin!(self.read_groups(chosen, takeover.groups()));
+        let mut groups = std::pin::pin!(self.read_groups(reader, chosen, takeover.groups()));
         while let Some((id, group, _memory)) = groups.try_next().await? {
             let entries = takeover.entries(id, &group, mark.time_ms);
             let (index, term) =

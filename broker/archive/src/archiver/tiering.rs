@@ -12,6 +12,8 @@ use weir_core::shards::FIRST_SHARD;
 
 /// Time between two rounds of either task, and for an answer in one.
 const ROUND_MS: u64 = 2_000;
+/// Intervals without a point after which a new replica copies all records that it can.
+const TRUSTED_INTERVALS: u64 = 3;
 
 impl Archiver {
     pub(super) async fn relieve_disk(&self) {
@@ -31,12 +33,18 @@ impl Archiver {
             return Ok(());
         }
 
-        let mut stretches = Vec::new();
-        for shard in 0..self.host.shards().count() {
-            stretches.extend(self.host.in_shard(shard, |node| node.archived_stretches()).await?);
+        let stretches = self.in_all_shards(|node| node.stretches()).await;
+        let mut offsets = BTreeMap::new();
+        for (shard, chosen) in self.by_shard(evictor.choose(stretches, excess)) {
+            let prepare = move |node: &mut Node| {
+                Vec::from_iter(
+                    chosen.into_iter().map(|(id, at)| (id, node.prepare_eviction(id, at))),
+                )
+            };
+            offsets.extend(self.host.in_shard(shard, prepare).await?);
         }
 
-        self.tell_leaders(evictor.choose(stretches, excess), QuestionKind::Evict).await
+        self.tell_leaders(offsets, QuestionKind::Evict).await
     }
 
     /// Sends each leader the offsets of its groups. Nothing is repeated.
@@ -69,8 +77,17 @@ impl Archiver {
     }
 
     pub(super) fn set_recorded(&self, archive: u64, recorded: GroupOffsets) {
-        for (shard, offsets) in self.by_shard(recorded.into_pairs()) {
-            self.host.call_shard(shard, Box::new(move |node| node.set_recorded(archive, &offsets)));
+        let (trusted, doubted): (Vec<_>, Vec<_>) = {
+            let checks = &self.shared.lock().checks;
+            recorded.into_pairs().partition(|(group, _)| checks.trusts(*group))
+        };
+
+        let trusted_ms = TRUSTED_INTERVALS * self.settings.interval_ms + ROUND_MS;
+        for (offsets, ms) in [(trusted, trusted_ms), (doubted, 0)] {
+            for (shard, offsets) in self.by_shard(offsets) {
+                let set = move |node: &mut Node| node.set_recorded(archive, &offsets, ms);
+                self.host.call_shard(shard, Box::new(set));
+            }
         }
     }
 

@@ -90,6 +90,17 @@ pub(crate) fn decode_frame<M: Message + Default>(
     M::decode(frame.slice_ref(message)).map_err(|error| ArchiveError::damaged(key, error))
 }
 
+/// Checks and decodes the frame at a place of a whole object.
+pub(crate) fn frame_in<M: Message + Default>(
+    key: &str,
+    object: &Bytes,
+    range: Range<u64>,
+) -> Result<M, ArchiveError> {
+    let frame = object.get(range.start as usize..range.end as usize);
+    let frame = frame.ok_or_else(|| ArchiveError::damaged(key, "it ends too early"))?;
+    decode_frame(key, object.slice_ref(frame))
+}
+
 /// Checks and decodes an object with a single frame.
 pub(crate) fn decode_object<M: Message + Default>(
     key: &str,

@@ -1,17 +1,35 @@
-//! Which archived records leave a disk that fills up: the oldest ones of all partitions.
+//! Which records leave a disk that fills up: the oldest archived ones of all partitions, and then the
+//! oldest others.
 
+use super::segments::Segment;
 use crate::ids::RaftGroupId;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Share of a disk from which archived records leave it, percent.
 const USED_PERCENT_MAX: u64 = 70;
 /// Space that stays free on a small disk. A broker whose disk was full needs up to 208 MiB before it
 /// accepts publishes again.
 const FREE_BYTES_MIN: u64 = 256 << 20;
+/// A full disk causes no smaller upload, which would cost a request and free next to nothing.
+pub(crate) const UPLOAD_BYTES_MIN: u64 = 256 << 10;
 
-/// The archived records of a replica between two checkpoints.
+/// Records of a partition, with the listed segments that have them.
+#[derive(Clone, Debug)]
+pub struct Listed {
+    /// The partition.
+    pub group: RaftGroupId,
+    /// Offsets of the records.
+    pub offsets: Range<u64>,
+    /// The segments, which may be indexes.
+    pub segments: Vec<Segment>,
+}
+
+/// The records of a replica between two checkpoints, or after the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stretch {
+    /// Whether some of them are in no segment yet.
+    pub needs_upload: bool,
     /// Append time of the last one.
     pub time_ms: u64,
     /// The group.
@@ -70,9 +88,16 @@ mod tests {
 
     #[test]
     fn the_oldest_records_leave_and_their_space_is_awaited() {
-        let stretch =
-            |time_ms, group, end| Stretch { time_ms, group: RaftGroupId(group), end, bytes: 40 };
-        let all = vec![stretch(5, 1, 20), stretch(1, 1, 10), stretch(2, 2, 7), stretch(3, 2, 9)];
+        let stretch = |time_ms, group, end| Stretch {
+            needs_upload: false,
+            time_ms,
+            group: RaftGroupId(group),
+            end,
+            bytes: 40,
+        };
+        let mut all =
+            vec![stretch(5, 1, 20), stretch(1, 1, 10), stretch(2, 2, 7), stretch(3, 2, 9)];
+        all.push(Stretch { needs_upload: true, ..stretch(0, 3, 5) });
         let mut evictor = Evictor::default();
         assert_eq!(evictor.excess(1_000, 700), 0);
 

@@ -6,7 +6,7 @@
 //! | `segments.rs` | which segments a partition lists |
 //! | `uploads.rs` | when a leader uploads a segment, and with what |
 //! | `pieces.rs` | what a journal gets of a group |
-//! | `eviction.rs` | which archived records leave a disk that fills up |
+//! | `eviction.rs` | which records leave a disk that fills up |
 //! | `takeover.rs` | the entries with which a new cluster continues a point |
 //! | `seed.rs` | the log with which its replicas begin |
 //! | `points/` | the pause that makes a point exact |

@@ -83,6 +83,11 @@ impl Extent {
         (u128::from(self.bytes) * u128::from(count) / u128::from(self.end - self.start)) as u64
     }
 
+    /// Returns true if a batch has one of these offsets.
+    pub fn overlaps(&self, offsets: &Range<u64>) -> bool {
+        self.start.max(offsets.start) < self.end.min(offsets.end)
+    }
+
     /// Returns the extent of these batches and the following ones.
     pub fn followed_by(self, next: Self) -> Self {
         Self {

@@ -33,6 +33,13 @@ pub enum Material {
     },
     /// Batches that replace whole segments. If they need several, an index of these is listed.
     Replacement(Batches),
+    /// Batches that replace one damaged segment below a listed index, which also has cold records.
+    Patch {
+        /// The index, which is listed again under a new name.
+        index: Segment,
+        /// The batches of the damaged segment.
+        batches: Batches,
+    },
     /// The descriptors of other segments.
     Index(Vec<Segment>),
 }
@@ -67,6 +74,11 @@ pub struct Batches {
 }
 
 impl Batches {
+    /// Offsets of the batches that are not read yet.
+    pub fn offsets(&self) -> Range<u64> {
+        self.offsets.clone()
+    }
+
     /// Returns true if the last batch was read.
     pub fn is_read(&self) -> bool {
         self.offsets.is_empty()

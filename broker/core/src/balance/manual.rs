@@ -39,9 +39,7 @@ pub(crate) fn check(
         }
         ManualMove::Cancel => {
             check_cancellation(situation, group)?;
-            for (target, source) in group.joining().zip(group.sources()) {
-                members = replaced(&members, target, BrokerId(source.broker));
-            }
+            members = group.former_brokers();
             MoveReason::Cancelled
         }
     };

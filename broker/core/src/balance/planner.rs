@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 /// Time between two searches for each group, so that their share of the time is bounded.
 const SEARCH_MS_PER_GROUP: u64 = 1;
+/// Intervals of reports after which repairs and drains begin although a broker has sent none.
+const REPORTS_AWAITED: u64 = 2;
 /// Groups that one call checks after a change of the needs. Repairs wait for the last of them.
 pub(super) const CHECKED_GROUPS_MAX: usize = 8_192;
 
@@ -49,6 +51,8 @@ pub(crate) struct Planner {
     quiet_until_ms: u64,
     /// The version of the metadata in which the last move had ended.
     moved_version: u64,
+    /// Time since which the first report of some broker is missing.
+    unreported_since_ms: Option<u64>,
     /// Number of the groups that all plans have visited.
     pub(super) visits: usize,
 }
@@ -69,6 +73,7 @@ impl Planner {
         }
 
         let mut room = Room::new(situation, &self.usage, &self.open);
+        room.awaits_reports = self.awaits_reports(situation);
         let repairs = moves::plan(situation, &self.usage, &self.needs, &self.open, &mut room);
         self.visits += self.open.len();
         self.waiting = repairs.waiting;
@@ -89,9 +94,20 @@ impl Planner {
         }
         commands.extend(removals(situation.meta));
 
-        let quiet_ms = if commands.is_empty() { situation.limits.report_ms / 5 } else { 0 };
+        let is_idle = commands.is_empty() && !room.awaits_reports;
+        let quiet_ms = if is_idle { situation.limits.report_ms / 5 } else { 0 };
         self.quiet_until_ms = situation.now.mono_ms + quiet_ms;
         commands
+    }
+
+    fn awaits_reports(&mut self, situation: &Situation<'_>) -> bool {
+        let now_ms = situation.now.mono_ms;
+        let lacks_reports = situation.uses_reports() && situation.lacks_reports(&self.usage);
+        self.unreported_since_ms =
+            lacks_reports.then(|| self.unreported_since_ms.unwrap_or(now_ms));
+
+        let patience_ms = REPORTS_AWAITED * situation.limits.report_ms;
+        self.unreported_since_ms.is_some_and(|since_ms| now_ms - since_ms < patience_ms)
     }
 
     /// Returns true if the next call continues the work of the last.
@@ -117,6 +133,8 @@ impl Planner {
         if !before.groups.is_empty() {
             changed.extend(meta.changed_groups(&before).iter().map(|id| id.0));
         }
+        changed.iter().for_each(|id| self.usage.add_arrivals(*id, &before, meta));
+
         let mut has_changed = self.blocked != *situation.blocked;
         self.blocked.clone_from(situation.blocked);
         self.usage.brokers.retain(|id, _| !meta.is_lost(id.0));

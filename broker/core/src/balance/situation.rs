@@ -20,6 +20,10 @@ pub(crate) const FILL_MAX: f64 = 0.8;
 /// The share up to which balancing fills a disk. The margin keeps replicas from returning.
 pub(super) const FILL_TARGET: f64 = 0.75;
 
+/// Free space that no copy takes: an eighth of a disk, but at most this. A broker refuses publishers
+/// once less than its reserve is free, which is never more.
+const HEADROOM_BYTES_MAX: f64 = (512 << 20) as f64;
+
 /// What the controller has observed, beside the reports.
 #[derive(Clone, Copy)]
 pub(crate) struct Situation<'a> {
@@ -168,6 +172,12 @@ impl Disk {
     pub(crate) fn fill_with(&self, bytes: f64) -> f64 {
         if self.capacity > 0.0 { (self.used + bytes) / self.capacity } else { 0.0 }
     }
+
+    /// Returns false if a copy of `bytes` could make the broker refuse publishers.
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        let headroom = (self.capacity / 8.0).min(HEADROOM_BYTES_MAX);
+        self.capacity == 0.0 || self.used + bytes as f64 + headroom <= self.capacity
+    }
 }
 
 /// The brokers' disks and slots, with the moves that have begun.
@@ -178,6 +188,8 @@ pub(crate) struct Room {
     slots: BTreeMap<Option<BrokerId>, usize>,
     /// Whether one of them is no move for balance.
     pub(super) is_repairing: bool,
+    /// Whether reports are about to arrive without which no copy is known to fit.
+    pub(crate) awaits_reports: bool,
 }
 
 impl Room {
@@ -187,7 +199,7 @@ impl Room {
         for (id, report) in usage.brokers.iter().filter(|_| situation.uses_reports()) {
             let disk = Disk {
                 capacity: report.capacity_bytes as f64,
-                used: report.used_bytes as f64,
+                used: (report.used_bytes + usage.unreported_bytes(*id)) as f64,
                 departing: report.freeing_bytes as f64,
             };
             room.disks.insert(*id, disk);

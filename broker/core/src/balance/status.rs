@@ -95,7 +95,7 @@ pub enum MoveObstacle {
     #[error("it waits for other moves")]
     Queued,
     /// It cannot begin.
-    #[error("no broker can take the replica; add or start one, or free its disk")]
+    #[error("no broker can take the replica; add or start one, or free or enlarge its disk")]
     NoTarget,
     /// The partition has no leader.
     #[error("no majority of the partition's replicas runs; start their brokers")]

@@ -134,6 +134,9 @@ pub(crate) struct Usage {
     /// The last report of each broker, without its replicas.
     pub(crate) brokers: BTreeMap<BrokerId, Report>,
     groups: BTreeMap<u64, GroupUsage>,
+    /// By broker, the copies that have arrived since its last report: the version of the metadata in
+    /// which each was complete, and its bytes.
+    arrivals: BTreeMap<BrokerId, Vec<(u64, u64)>>,
 }
 
 impl Usage {
@@ -163,7 +166,36 @@ impl Usage {
             usage.record(from, replica, group);
             usage.watch_for_burst(now_ms, limits);
         }
+        if let Some(arrivals) = self.arrivals.get_mut(&from) {
+            arrivals.retain(|(version, _)| *version > report.version);
+        }
+        self.arrivals.retain(|id, arrivals| !arrivals.is_empty() && meta.broker(*id).is_some());
         self.brokers.insert(from, report);
+    }
+
+    /// Notes the copies that have ended since the metadata was `before`. They may also have begun since.
+    pub(super) fn add_arrivals(&mut self, id: u64, before: &MetadataState, meta: &MetadataState) {
+        let settled = meta.groups.get(&id).filter(|group| group.is_settled());
+        let Some((old, new)) = before.groups.get(&id).zip(settled) else { return };
+
+        for replica in &new.replicas {
+            let bytes = match old.replicas.contains(replica) {
+                true if old.is_joining(replica) => {
+                    self.remaining_bytes(id, old).min(self.bytes(id))
+                }
+                true => continue,
+                false => self.bytes(id),
+            };
+            let receiver = BrokerId(replica.broker);
+            if self.brokers.get(&receiver).is_some_and(|report| report.version < meta.version) {
+                self.arrivals.entry(receiver).or_default().push((meta.version, bytes));
+            }
+        }
+    }
+
+    /// Bytes of finished copies that the last report of a broker lacks.
+    pub(super) fn unreported_bytes(&self, broker: BrokerId) -> u64 {
+        self.arrivals.get(&broker).into_iter().flatten().map(|(_, bytes)| bytes).sum()
     }
 
     pub(super) fn forget_group(&mut self, group: u64) {

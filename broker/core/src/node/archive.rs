@@ -1,8 +1,10 @@
 //! What the archiver asks of a node: the segments that are due, and notes and pieces for a point.
 
 use crate::archive::ArchiveLimits;
+use crate::archive::eviction::Listed;
 use crate::archive::pieces::{PieceOrder, PiecePlan};
 use crate::archive::points::verdict::{End, LeaderNote, ShardNote, TermNote};
+use crate::archive::segments::Segment;
 use crate::archive::uploads::Upload;
 use crate::hash::mix;
 use crate::ids::{BrokerId, RaftGroupId};
@@ -80,6 +82,36 @@ impl Node {
         if let Some(group) = self.groups.get_mut(&id) {
             group.replace_segments(offset);
         }
+    }
+
+    /// Uploads the records of a `damaged` segment again, which is `listed` or below that index.
+    /// Returns whether they are local; `None` unless a leader here still needs that segment.
+    pub fn replace_damaged(
+        &mut self,
+        id: RaftGroupId,
+        listed: &Segment,
+        damaged: &Segment,
+    ) -> Option<bool> {
+        let group = self.groups.get_mut(&id).filter(|group| group.serves())?;
+        let state = group.machine().partition()?;
+        let is_needed =
+            state.segments.segments().contains(listed) && damaged.extent.end > state.cut.offset;
+        is_needed.then(|| group.replace_damaged(listed, damaged))
+    }
+
+    /// Lists the partitions that are led here and have segments in `archive`, with their terms.
+    pub fn archived_groups(&self, archive: u64) -> Vec<(RaftGroupId, u64)> {
+        let has_segments = |group: &&Replica| {
+            let state = group.machine().partition().filter(|_| group.serves());
+            state.is_some_and(|state| !state.segments.segments_in(archive).is_empty())
+        };
+        self.groups.values().filter(has_segments).map(|group| (group.id(), group.term())).collect()
+    }
+
+    /// Returns all that a partition lists in `archive`.
+    pub fn listed_segments(&self, id: RaftGroupId, archive: u64) -> Option<Listed> {
+        let group = self.groups.get(&id)?;
+        group.listed(archive, group.machine().start_offset()..u64::MAX)
     }
 
     /// Adds up the partitions that are led here.

@@ -63,23 +63,24 @@ impl Controller {
     }
 }
 
-/// Returns true if the cluster has all data without `broker`: of each group that has a replica
-/// there, a majority of the voters is on other brokers that run. `is_led_without` returns true for
-/// a group that is known to work while `broker` takes no part.
-pub(super) fn is_complete_without(
+/// Returns a group that needs the data of `broker`, because no majority of its voters is on other
+/// brokers that run. `is_led_without` returns true for a group that is known to work while `broker`
+/// takes no part.
+pub(super) fn group_that_needs(
     meta: &MetadataState,
     broker: BrokerId,
     runs: impl Fn(BrokerId) -> bool,
     is_led_without: impl Fn(RaftGroupId) -> bool,
-) -> bool {
+) -> Option<RaftGroupId> {
     let is_held = |group: &Assignment| {
         group.replicas.iter().chain(&group.leaving).any(|replica| replica.broker == broker.0)
     };
     let mut held = meta.groups.iter().filter(|(_, group)| !group.is_volatile && is_held(group));
-    held.all(|(id, group)| {
-        let needs_former = group.joining_from > 0 && !is_led_without(RaftGroupId(*id));
-        keeps_majority(group, needs_former, |other| other != broker && runs(other))
-    })
+    let needing = held.find(|(id, group)| {
+        let needs_former = group.joining_from > 0 && !is_led_without(RaftGroupId(**id));
+        !keeps_majority(group, needs_former, |other| other != broker && runs(other))
+    });
+    needing.map(|(id, _)| RaftGroupId(*id))
 }
 
 /// A group whose members change needs its former voters, too, because the new ones may be empty.
@@ -121,7 +122,7 @@ mod tests {
         };
         let mut meta = MetadataState::default();
         meta.groups.insert(1, group);
-        is_complete_without(&meta, BrokerId(1), |broker| broker.0 != 9, |_| is_led_without)
+        group_that_needs(&meta, BrokerId(1), |broker| broker.0 != 9, |_| is_led_without).is_none()
     }
 
     #[test]

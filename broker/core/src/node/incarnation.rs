@@ -19,8 +19,8 @@
 use crate::effects::{Alarm, Effects, Round};
 pub use crate::effects::{IncarnationAnswer, IncarnationQuery, Startup};
 use crate::hash::mix;
-use crate::ids::BrokerId;
 pub use crate::ids::Incarnation;
+use crate::ids::{BrokerId, METADATA_GROUP};
 use crate::limits::FULL_MESH_BROKERS_MAX;
 use crate::machine::metadata::command::{Command, CommandKind, SetIncarnation};
 use crate::machine::metadata::state::{MetadataState, Phase};
@@ -451,9 +451,16 @@ impl Guard {
     }
 }
 
-/// Members of the cluster, which can answer queries.
+/// Members of the cluster, which can answer queries. A drained broker that has left the metadata group
+/// is none: it may be gone for good, although this disk lacks the commit of its removal.
 pub(super) fn members(meta: &MetadataState) -> impl Iterator<Item = BrokerId> {
-    meta.running_brokers().map(|b| BrokerId(b.id))
+    let group = meta.assignment(METADATA_GROUP);
+    let has_left = move |id: BrokerId| {
+        group.is_some_and(|group| group.replica_on(id).is_none() && !group.is_leaving(id))
+    };
+
+    let running = meta.running_brokers().map(|b| (BrokerId(b.id), b.phase()));
+    running.filter(move |(id, phase)| *phase == Phase::Active || !has_left(*id)).map(|(id, _)| id)
 }
 
 #[cfg(test)]

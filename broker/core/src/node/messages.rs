@@ -112,9 +112,9 @@ impl Node {
         if !self.groups.get(&METADATA_GROUP).is_some_and(Replica::serves) {
             return false;
         }
-        self.can_spare(broker, |b| {
-            b == self.broker || self.has_recent_contact(b) && !self.rolled_back().contains(&b)
-        })
+        let runs =
+            |b| b == self.broker || self.has_recent_contact(b) && !self.rolled_back().contains(&b);
+        self.group_needing(broker, runs).is_none()
     }
 
     fn take_answer(&mut self, from: BrokerId, answer: IncarnationAnswer) {
@@ -174,7 +174,7 @@ impl Node {
         if let Some(committed) = group.committed_beyond(&message) {
             let leads = group.is_leader();
             let (leader, follower) = if leads { (self.broker, from) } else { (from, self.broker) };
-            if self.contradicted.insert(id) {
+            if self.contradicted.insert(id, self.now.mono_ms).is_none() {
                 let alarm = Alarm::CommittedLogLost { group: id, leader, follower, committed };
                 self.out.alarms.push(alarm);
             }

@@ -24,6 +24,7 @@
 //! | `transactions.rs` | requests about transactions, and the messages of their channels |
 //! | `volatile.rs`, `memory_topics.rs` | the replicas of memory topics, and their memory |
 //! | `incarnation.rs` | the guard against rolled-back volumes |
+//! | `replacement.rs` | whether the cluster can give up the data of a broker |
 //! | `shards.rs`, `handoffs.rs`, `vitals.rs`, `held_rounds.rs` | several nodes as one broker |
 //!
 //! The other files route inputs: `messages.rs` those of other brokers, `requests.rs` those of
@@ -57,6 +58,7 @@ mod pulses;
 mod quiescence;
 mod repair;
 mod repair_state;
+pub mod replacement;
 mod replicas;
 mod requests;
 mod restore;
@@ -144,8 +146,9 @@ pub struct Node {
     tombstones: BTreeMap<RaftGroupId, ReplicaId>,
     /// Damage that was reported and left the replica in service.
     reported_damage: BTreeSet<(RaftGroupId, String)>,
-    /// Groups for which [`Alarm::CommittedLogLost`](crate::effects::Alarm) was raised.
-    contradicted: BTreeSet<RaftGroupId>,
+    /// Groups for which [`Alarm::CommittedLogLost`](crate::effects::Alarm) was raised, each with the
+    /// monotonic time of the last such message.
+    contradicted: BTreeMap<RaftGroupId, u64>,
 
     /// Groups whose replicas may have work.
     dirty: BTreeSet<RaftGroupId>,
@@ -307,7 +310,7 @@ impl Node {
             not_opened: BTreeMap::new(),
             tombstones: BTreeMap::new(),
             reported_damage: BTreeSet::new(),
-            contradicted: BTreeSet::new(),
+            contradicted: BTreeMap::new(),
             dirty: BTreeSet::new(),
             has_ticked: false,
             recheck_all: false,

@@ -4,7 +4,6 @@ use crate::entry::Losses;
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
 use crate::machine::metadata::index::Metadata;
 use crate::node::Node;
-use crate::node::controller::is_complete_without;
 use crate::node::incarnation::{Incarnation, Startup};
 use crate::replica::Replica;
 use crate::storage::StoreError;
@@ -13,8 +12,8 @@ use std::sync::Arc;
 
 /// Time after which a broker that has sent nothing counts as silent, ms.
 pub const SILENCE_MS: u64 = 2_000;
-/// Silence of a broker after which no leader that needs its vote is announced any more, ms.
-const AWAY_MS: u64 = 15_000;
+/// Time for which a message proves that two logs have diverged, ms. Such messages are repeated.
+const DIVERGED_MS: u64 = 10_000;
 
 /// Status of a group, as its leader knows it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -253,28 +252,14 @@ impl Node {
         self.syncs.is_slow() || self.board.others.is_slow
     }
 
+    /// Number of the groups in which a replica has committed entries that its leader lacks.
+    pub fn diverged_groups(&self) -> usize {
+        self.contradicted.values().filter(|at_ms| self.now.mono_ms - **at_ms < DIVERGED_MS).count()
+    }
+
     /// Number of replicas that are quiescent.
     pub fn asleep(&self) -> usize {
         self.groups.values().filter(|g| g.is_asleep()).count()
-    }
-
-    /// Returns true if the data of the broker with this name can be rebuilt from the others.
-    pub fn can_replace(&self, name: &str) -> bool {
-        // Data is discarded on this answer, and a distant broker may have ended within its pause.
-        let is_recent = |at_ms| self.now.mono_ms - at_ms < SILENCE_MS;
-        let runs = |b: BrokerId| b == self.broker || self.last_contact_ms(b).is_some_and(is_recent);
-        let broker = self.meta.broker_named(name).map(|b| BrokerId(b.id));
-        broker.is_some_and(|broker| self.can_spare(broker, runs))
-    }
-
-    pub(super) fn can_spare(&self, broker: BrokerId, runs: impl Fn(BrokerId) -> bool) -> bool {
-        let is_away = self.rolled_back().contains(&broker) || self.is_silent(broker, AWAY_MS);
-        let leader = |id| {
-            let is_claimed = !self.owns(id) && self.claims.contains(id);
-            if is_claimed { Some(self.broker) } else { self.leader_of(id).map(|(_, at)| at) }
-        };
-        let is_led_without = |id| is_away && leader(id).is_some_and(|at| at != broker);
-        is_complete_without(&self.meta, broker, runs, is_led_without)
     }
 
     /// Returns true if a broker has sent nothing for `silence_ms` beyond its announced pause.

@@ -1,6 +1,6 @@
 //! When records leave the disks for the archive, and what the core needs to know about cold ones.
 
-use crate::archive::eviction::Stretch;
+use crate::archive::eviction::{Listed, Stretch, UPLOAD_BYTES_MIN};
 use crate::archive::segments::{LocalCut, Segment};
 use crate::ids::{RaftGroupId, SubscriptionId};
 use crate::machine::metadata::state::{Assignment, TopicSpec};
@@ -21,21 +21,44 @@ pub struct ColdStart {
 
 /// Local cuts.
 impl Node {
-    /// Takes the offsets before which a point of `archive` has all segments of these groups.
-    pub fn set_recorded(&mut self, archive: u64, offsets: &[(RaftGroupId, u64)]) {
+    /// Takes the offsets before which a point of `archive` has all segments of these groups. New
+    /// replicas rely on that for `valid_ms`.
+    pub fn set_recorded(&mut self, archive: u64, offsets: &[(RaftGroupId, u64)], valid_ms: u64) {
         for (id, offset) in offsets {
             if let Some(group) = self.groups.get_mut(id) {
                 group.tiering.recorded = (archive, *offset);
+                group.tiering.trusted_until_ms = self.now.mono_ms + valid_ms;
             }
         }
     }
 
-    /// Lets the records of a partition that is led here leave all disks, up to `offset` or as far
-    /// as a point has them.
+    /// Asks that the records of a partition that is led here leave all disks, up to `offset`. They
+    /// are uploaded at once, and leave when a point has them and their segments are verified.
     pub fn evict(&mut self, id: RaftGroupId, offset: u64) {
-        let Some((group, spec)) = self.tiered(id) else { return };
+        let may_leave = self.meta.topic_of(id).is_some_and(|topic| topic.spec.may_leave_disks());
+        if let Some(group) = self.groups.get_mut(&id).filter(|group| may_leave && group.serves()) {
+            group.want_cut(offset);
+        }
+    }
+
+    /// Lists the records that leave the disks once their segments in `archive` are verified.
+    pub fn wanted_cuts(&self, archive: u64) -> Vec<Listed> {
+        let wanting = self.groups.values().filter(|group| !group.wanted_offsets().is_empty());
+        let cuts = wanting.filter_map(|group| {
+            let (group, spec) = self.tiered(group.id())?;
+            let wanted = group.wanted_offsets();
+            group.listed(archive, wanted.start..wanted.end.min(group.recorded_offset(spec)))
+        });
+        cuts.collect()
+    }
+
+    /// Lets the records before `offset` leave all disks. `archive` has just returned them intact.
+    /// Returns true if a cut is proposed.
+    pub fn cut_verified(&mut self, id: RaftGroupId, archive: u64, offset: u64) -> bool {
+        let is_same = |(group, _): &(&Replica, _)| group.tiering.recorded.0 == archive;
+        let Some((group, spec)) = self.tiered(id).filter(is_same) else { return false };
         let offset = offset.min(group.recorded_offset(spec));
-        self.propose_local_cut(id, LocalCut { removed_offset: offset, cold_offset: offset });
+        self.propose_local_cut(id, LocalCut { removed_offset: offset, cold_offset: offset })
     }
 
     /// Applies the local limits of a topic.
@@ -46,11 +69,12 @@ impl Node {
         }
     }
 
-    /// Lets a replica that is about to join begin with the newest checkpoint that a point covers.
+    /// Lets a replica that is about to join begin with the newest checkpoint that a recent point covers.
     pub(super) fn shorten_copy(&mut self, id: RaftGroupId, assignment: &Assignment) {
         let Some((group, spec)) = self.tiered(id) else { return };
         let members = group.raft.raft.prs();
-        if assignment.replicas.iter().all(|replica| members.get(replica.id).is_some()) {
+        let has_all = assignment.replicas.iter().all(|replica| members.get(replica.id).is_some());
+        if has_all || self.now.mono_ms >= group.tiering.trusted_until_ms {
             return;
         }
 
@@ -69,30 +93,57 @@ impl Node {
         Some((group, &self.meta.topic_of(id)?.spec))
     }
 
-    fn propose_local_cut(&mut self, id: RaftGroupId, cut: LocalCut) {
+    fn propose_local_cut(&mut self, id: RaftGroupId, cut: LocalCut) -> bool {
         let now_ms = self.clocks.stamp_ms(self.now.log_ms);
-        if self.groups.get_mut(&id).is_some_and(|group| group.propose_local_cut(cut, now_ms)) {
+        let group = self.groups.get_mut(&id);
+        let is_proposed = group.is_some_and(|group| group.propose_local_cut(cut, now_ms));
+        if is_proposed {
             self.dirty.insert(id);
         }
+        is_proposed
     }
 
-    /// Lists the archived records that the replicas here still keep.
-    pub fn archived_stretches(&self) -> Vec<Stretch> {
+    /// Lists the records of the replicas here that may leave for the archive.
+    pub fn stretches(&self) -> Vec<Stretch> {
         let mut stretches = Vec::new();
-        for (&group, replica) in &self.groups {
-            let Some(topic) = self.meta.topic_of(group) else { continue };
-            let archived = replica.archived_offset(&topic.spec);
-            let points = replica.sized_checkpoints().take_while(|c| c.next_offset <= archived);
+        for (&group, replica) in self.groups.iter().filter(|(_, replica)| !replica.is_volatile) {
+            let spec = self.meta.topic_of(group).map(|topic| &topic.spec);
+            let state = replica.machine().partition().filter(|state| state.may_have_cold_records());
+            let Some((_, state)) = spec.filter(|spec| spec.may_leave_disks()).zip(state) else {
+                continue;
+            };
 
-            let points = Vec::from_iter(points);
-            stretches.extend(points.windows(2).filter(|_| archived > 0).map(|pair| Stretch {
-                time_ms: pair[1].append_time_ms,
-                group,
-                end: pair[1].next_offset,
-                bytes: pair[1].log_bytes.saturating_sub(pair[0].log_bytes),
+            let stored = replica.sized_checkpoints();
+            let mut bounds =
+                Vec::from_iter(stored.map(|c| (c.next_offset, c.log_bytes, c.append_time_ms)));
+            let last_bytes = bounds.last().map_or(0, |(_, log_bytes, _)| *log_bytes);
+            if replica.total_bytes().saturating_sub(last_bytes) >= UPLOAD_BYTES_MIN {
+                bounds.push((state.next_offset, replica.total_bytes(), replica.applied_time_ms()));
+            }
+
+            let archived = state.segments.end();
+            let is_worth_an_upload = replica.bytes_from(archived) >= UPLOAD_BYTES_MIN;
+            let last = if is_worth_an_upload { state.stable_offset() } else { archived };
+            let possible = bounds.windows(2).filter(|pair| last > 0 && pair[1].0 <= last);
+            stretches.extend(possible.map(|pair| {
+                let (end, log_bytes, time_ms) = pair[1];
+                let bytes = log_bytes.saturating_sub(pair[0].1);
+                Stretch { needs_upload: end > archived, time_ms, group, end, bytes }
             }));
         }
         stretches
+    }
+
+    /// Lets the replica here remove its records before `offset`, which it can only up to a checkpoint.
+    /// Returns the offset of that checkpoint.
+    pub fn prepare_eviction(&mut self, id: RaftGroupId, offset: u64) -> u64 {
+        let Some(group) = self.groups.get_mut(&id) else { return offset };
+        if group.log().checkpoints().back().is_some_and(|newest| newest.next_offset >= offset) {
+            return offset;
+        }
+
+        group.checkpoint(&mut self.ops);
+        group.machine().next_offset()
     }
 }
 

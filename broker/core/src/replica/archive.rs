@@ -1,6 +1,7 @@
 //! The part of a replica in the archive: the segment that is due, and its piece of a journal.
 
 use crate::archive::pieces::{Base, Chain, PieceOrder, PiecePlan};
+use crate::archive::segments::Segment;
 use crate::archive::uploads::{Batches, Material, Upload, full_index};
 use crate::archive::{ArchiveLimits, LogSource};
 use crate::machine::metadata::state::ArchiveClaim;
@@ -16,6 +17,8 @@ pub(crate) struct ArchiveProgress {
     waiting: Option<(u64, u64)>,
     /// Whether the last upload had new batches.
     has_appended: bool,
+    /// A listed index, and the offsets of a damaged segment below it that are still local.
+    pub(super) patch: Option<(Segment, Range<u64>)>,
     /// Whether a point needs the log as it is, so that it is neither truncated nor compacted.
     pub(crate) is_held: bool,
 }
@@ -61,6 +64,7 @@ impl Replica {
         self.advance_rewrite();
         let material = match index.filter(|_| !self.is_rewriting()) {
             Some(segments) => Material::Index(segments),
+            None if self.archive.patch.is_some() => self.patch(claim.archive)?,
             // They take turns, or a busy partition would never replace a segment.
             None if self.archive.has_appended => self
                 .replacement(claim.archive, limits)
@@ -75,13 +79,21 @@ impl Replica {
         let name = segments.next_name(claim.generation, self.term(), self.last_index());
         let bytes = match &material {
             Material::Index(_) => 0,
-            Material::Replacement(batches) => self.bytes_from(batches.offsets.start),
+            Material::Replacement(batches) | Material::Patch { batches, .. } => {
+                self.bytes_from(batches.offsets.start)
+            }
             Material::Batches { merged, batches } => {
                 let earlier = merged.map_or(0, |segment| segment.extent.bytes);
                 earlier + self.bytes_from(batches.offsets.start)
             }
         };
         Some(Upload { group: self.id, name, material, bytes })
+    }
+
+    fn patch(&mut self, archive: u64) -> Option<Material> {
+        let (index, offsets) = self.archive.patch.take()?;
+        let is_listed = self.machine().partition()?.segments.segments_in(archive).contains(&index);
+        Some(Material::Patch { index, batches: self.batches(offsets).filter(|_| is_listed)? })
     }
 
     fn replacement(&mut self, archive: u64, limits: &ArchiveLimits) -> Option<Material> {
@@ -107,7 +119,7 @@ impl Replica {
         let (_, since_ms) = *self.archive.waiting.get_or_insert((stable, now_ms));
         let is_old = now_ms.saturating_sub(since_ms) >= limits.segment_ms;
         let pending = self.bytes_from(start);
-        let end = if is_old {
+        let end = if is_old || start < self.wanted_offsets().end {
             // Only the last segment of a backlog reaches this checkpoint.
             if pending <= limits.object_bytes {
                 self.checkpoint(ops);

@@ -6,7 +6,7 @@
 //! segments before it lack its key.
 
 use crate::archive::ArchiveLimits;
-use crate::archive::segments::Segment;
+use crate::archive::segments::{Extent, Segment};
 use crate::replica::Replica;
 use std::ops::Range;
 
@@ -45,6 +45,26 @@ impl Replica {
         if rewrite.is_some() && self.serves() {
             self.rewrite = rewrite;
         }
+    }
+
+    /// Uploads the records of a `damaged` segment again, which is `listed` or below that index.
+    /// Returns false if some of them are not local.
+    pub(crate) fn replace_damaged(&mut self, listed: &Segment, damaged: &Segment) -> bool {
+        let Extent { start, end, .. } = damaged.extent;
+        self.tiering.trusted_until_ms = 0;
+        if self
+            .first_local_bound()
+            .is_some_and(|bound| bound <= start.max(self.machine().start_offset()))
+        {
+            self.replace_segments(end - 1);
+            return true;
+        }
+
+        let is_local = damaged.level == 0 && start >= self.log().tail().local_start();
+        if is_local {
+            self.archive.patch = Some((*listed, start..end));
+        }
+        is_local
     }
 
     fn new_rewrite(&self) -> Option<Rewrite> {

@@ -1,18 +1,24 @@
 //! A partition whose oldest records are *cold*: they have left its disks, and are read from the
 //! archive. Its log then starts before its oldest checkpoint.
 
+use crate::archive::eviction::Listed;
 use crate::archive::segments::{Extent, LocalCut, Segment};
 use crate::entry::Control;
 use crate::ids::Ticket;
 use crate::machine::metadata::state::TopicSpec;
 use crate::replica::Replica;
 use crate::replica::log::CheckpointInfo;
+use std::ops::Range;
 
 /// What a replica remembers about tiering beside its replicated state.
 #[derive(Default)]
 pub(crate) struct Tiering {
     /// The id of an archive, and the offset before which one of its points has all segments.
     pub(crate) recorded: (u64, u64),
+    /// Monotonic time until which a new replica need not copy those records.
+    pub(crate) trusted_until_ms: u64,
+    /// A term of this leader, and the offset before which records should leave the disks.
+    wanted: (u64, u64),
     /// The last cut that was proposed here, with its term.
     proposed: (u64, LocalCut),
     /// The segments below the first listed index, so that retention need not wait for all of them.
@@ -111,8 +117,37 @@ impl Replica {
 
 /// Local cuts.
 impl Replica {
+    pub(crate) fn want_cut(&mut self, offset: u64) {
+        let end = offset.min(self.machine().next_offset()).max(self.wanted_offsets().end);
+        self.tiering.wanted = (self.term(), end);
+    }
+
+    /// The records that should leave the disks, and that no cut covers yet.
+    pub(crate) fn wanted_offsets(&self) -> Range<u64> {
+        let (term, end) = self.tiering.wanted;
+        if end == 0 || term != self.term() {
+            return 0..0;
+        }
+        self.known_cut().removed_offset.max(self.machine().start_offset())..end
+    }
+
+    /// Returns the listed segments of `archive` that have some of these offsets, if any does.
+    pub(crate) fn listed(&self, archive: u64, offsets: Range<u64>) -> Option<Listed> {
+        let all = self.machine().partition()?.segments.segments_in(archive).iter();
+        let segments = Vec::from_iter(all.filter(|at| at.extent.overlaps(&offsets)).copied());
+        (!segments.is_empty()).then_some(Listed { group: self.id, offsets, segments })
+    }
+
+    /// The applied cut, or a later one that this leader has proposed.
+    fn known_cut(&self) -> LocalCut {
+        let applied = self.machine().partition().map(|state| state.segments.local_cut());
+        let (term, proposed) = self.tiering.proposed;
+        let applied = applied.unwrap_or_default();
+        if term == self.term() { applied.max_with(proposed) } else { applied }
+    }
+
     /// Offset before which records may leave the disks, as far as this replica knows.
-    pub(crate) fn archived_offset(&self, spec: &TopicSpec) -> u64 {
+    fn archived_offset(&self, spec: &TopicSpec) -> u64 {
         let state = self.machine().partition().filter(|state| state.may_have_cold_records());
         state.filter(|_| spec.may_leave_disks()).map_or(0, |state| state.segments.end())
     }
@@ -161,9 +196,7 @@ impl Replica {
         let Some(state) = self.machine().partition().filter(|_| self.serves()) else {
             return false;
         };
-        let (term, proposed) = self.tiering.proposed;
-        let applied = state.segments.local_cut();
-        let known = if term == self.term() { applied.max_with(proposed) } else { applied };
+        let known = self.known_cut();
 
         let start = state.cut.offset;
         let is_new = cut.removed_offset > known.removed_offset.max(start)

@@ -85,6 +85,11 @@ impl Broker {
         &self.engine.settings
     }
 
+    /// Returns true if this broker knows a leader of the metadata, and so reaches a majority.
+    pub fn has_controller(&self) -> bool {
+        self.engine.view.controller().is_some()
+    }
+
     /// Returns why a readiness probe fails. The text names no topic or subscription.
     pub fn why_not_ready(&self) -> Option<String> {
         let loading = || {

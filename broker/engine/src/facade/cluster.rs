@@ -216,6 +216,20 @@ impl ClusterView<'_> {
         led
     }
 
+    /// Returns true if the cluster has begun from the archive of another one.
+    pub fn is_promoted(&self) -> bool {
+        self.meta.recovery.is_some()
+    }
+
+    /// See [`Node::diverged_groups`](weir_core::node::Node::diverged_groups). Only administrators
+    /// see them.
+    pub async fn diverged_partitions(&self) -> u32 {
+        if self.visible.is_some() {
+            return 0;
+        }
+        self.engine.driver.sum(|node| node.diverged_groups() as u32).await.unwrap_or(0)
+    }
+
     /// Returns the bytes of log of each partition that has a replica here.
     pub async fn log_bytes(&self) -> Result<BTreeMap<RaftGroupId, u64>, Error> {
         let sizes = self.engine.driver.collect(|node| {

@@ -11,6 +11,7 @@ pub use ledger::Ledger;
 pub use shares::Credit;
 
 use crate::gateway::Gateway;
+use crate::isolation::Isolation;
 use crate::links::{Caller, is_awaited, unreachable};
 use crate::received::{Received, Source, is_gone};
 use attachment::{Attachment, Event, Events, Requests};
@@ -281,6 +282,7 @@ impl Shared {
         let (topic, partition) = source.at();
         let leader = || Some(self.caller.broker().partition_route(topic, partition)?.leader?.0);
         let mut unreachable_leader = None;
+        let mut isolation = Isolation::default();
         loop {
             let attach = async {
                 if let Some(first) = first.take() {
@@ -311,6 +313,12 @@ impl Shared {
             };
             if self.out.is_closed() || !is_awaited(&error) {
                 return (key, error);
+            }
+            // The clients of queues have no call to repeat at another broker.
+            if self.spec.queue.is_none()
+                && let Err(error) = isolation.check(self.caller.broker(), [source.at()].into_iter())
+            {
+                let _ = self.out.send(Err(error));
             }
             self.caller.metrics().retried(error.kind.reason());
         }

@@ -199,6 +199,7 @@ async fn describe_page(
         &v1::DescribeResponse {
             broker: u64::MAX,
             healthy_digest: *healthy_digest,
+            diverged_partitions: u32::MAX,
             ..Default::default()
         },
         bytes_max,
@@ -373,6 +374,7 @@ impl Metadata for GrpcContext {
             next_page_token,
             healthy_digest,
             reload_error,
+            diverged_partitions: cluster.diverged_partitions().await,
         };
         Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
     }

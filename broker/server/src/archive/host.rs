@@ -123,8 +123,8 @@ impl Host for EngineHost {
                     tracing::info!(objects, "deleted what the archive's history no longer needs");
                 }
             }
-            Event::Promoted => {
-                tracing::warn!("the standby is promoted, and recovers its partitions")
+            Event::Promoted(point) => {
+                tracing::warn!(point, "the standby is promoted, and recovers its partitions")
             }
             Event::Failed(what, error) => report_failure(metrics, what, &error),
         }

@@ -74,6 +74,12 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             &format!("it does not answer at {address}: {error}"),
             "start it, and delete no volume; its log or, on Kubernetes, `kubectl weir status` says why",
         ),
+        _ if survey.diverged.contains(id) => found(
+            Severity::Critical,
+            "CommittedLogLost",
+            "a replica has acknowledged records that its leader lacks, so readers miss them",
+            "delete no volume, and see WeirCommittedLogLost in the runbook; its log names the partition",
+        ),
         _ if survey.metadata.full_brokers.contains(id) => found(
             Severity::Critical,
             "DiskFull",

@@ -30,9 +30,14 @@ impl ClusterHealth {
         let metadata = &survey.metadata;
         let running = || weir_proto::running(metadata);
         let subscriptions = metadata.subscriptions.iter().filter(|s| !s.internal);
+        let verdict = match findings.iter().any(|finding| finding.severity == Severity::Critical) {
+            _ if !healthy => "unhealthy",
+            true => "healthy, except for subscriptions",
+            false => "healthy",
+        };
         let summary = format!(
             "{}: {} of {} brokers answer, {}, {}",
-            if healthy { "healthy" } else { "unhealthy" },
+            verdict,
             running().filter(|broker| survey.answers(broker.id)).count(),
             running().count(),
             counted(metadata.topics.iter().filter(|t| !t.internal).count() as u64, "topic"),

@@ -1157,18 +1157,20 @@ class DescribeRequest(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ..., only_unhealthy: bool = ...) -> None: ...
 
 class DescribeResponse(_message.Message):
-    __slots__ = ("broker", "partitions", "next_page_token", "healthy_digest", "reload_error")
+    __slots__ = ("broker", "partitions", "next_page_token", "healthy_digest", "reload_error", "diverged_partitions")
     BROKER_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     HEALTHY_DIGEST_FIELD_NUMBER: _ClassVar[int]
     RELOAD_ERROR_FIELD_NUMBER: _ClassVar[int]
+    DIVERGED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     broker: int
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionStatus]
     next_page_token: str
     healthy_digest: int
     reload_error: str
-    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ..., reload_error: _Optional[str] = ...) -> None: ...
+    diverged_partitions: int
+    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ..., reload_error: _Optional[str] = ..., diverged_partitions: _Optional[int] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
     __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back", "unrepaired_entries", "local_start_offset", "archived_offset", "archived_bytes")

@@ -43,6 +43,11 @@ impl Bucket {
         self.0.lock().lost.insert(key.to_owned());
     }
 
+    /// Removes an object, so that it can be created again.
+    pub fn remove(&self, key: &str) {
+        self.0.lock().objects.remove(key);
+    }
+
     pub(super) fn is_lost(&self, key: &str) -> bool {
         self.0.lock().lost.contains(key)
     }

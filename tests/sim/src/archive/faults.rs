@@ -1,8 +1,10 @@
 //! Faults of the bucket, and what makes records cold.
 
+use super::bucket::{Inspection, at_once};
 use crate::state::Asked;
-use crate::{TOPIC, World};
-use weir_archive::format::segment_of;
+use crate::{Faults, TOPIC, World};
+use weir_archive::Archive;
+use weir_archive::format::{segment_key, segment_of};
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::command::{ApplyTopic, CommandKind};
 use weir_core::machine::metadata::state::{CleanupPolicy, TopicSpec};
@@ -101,6 +103,31 @@ impl World {
             self.count("lost segment");
             self.bucket().lose(&key);
         }
+    }
+
+    /// A person deletes some segments whose records are on all disks, while the bucket is away.
+    /// Returns their keys.
+    pub fn delete_local_segments(&mut self) -> Vec<String> {
+        self.cut_bucket(3_000);
+        self.run(2_000, Faults::None);
+
+        let archive = Archive::new(Inspection::of(&self.bucket()));
+        let mut keys = Vec::new();
+        for group in self.groups.clone() {
+            let state = self.oracle().partition(group).expect("it has records");
+            let (listed, local) = (state.segments.segments(), state.segments.cold_offset());
+            let all =
+                at_once(archive.expand(group, listed, state.cut.offset)).expect("it is whole");
+            let deleted = all.iter().filter(|at| at.level == 0 && at.extent.start >= local);
+            keys.extend(deleted.map(|segment| segment_key(group, segment.name)));
+        }
+
+        keys.retain(|_| self.dice.chance(30));
+        for key in &keys {
+            self.count("deleted segment");
+            self.bucket().lose(key);
+        }
+        keys
     }
 
     /// Returns true while the consumer lets its backlog grow cold.

@@ -30,7 +30,7 @@ use audit::Audit;
 use bucket::BucketWeather;
 use std::collections::BTreeMap;
 use weir_archive::ArchiveError;
-use weir_archive::archiver::{Event, Settings, State};
+use weir_archive::archiver::{Event, Settings, State, Status};
 use weir_archive::format::Point;
 use weir_core::archive::ArchiveLimits;
 use weir_core::archive::points::PointLimits;
@@ -156,9 +156,12 @@ impl World {
 
     /// The state that the controller reports.
     pub fn archive_state(&self) -> Option<State> {
+        Some(self.archive_status()?.state)
+    }
+
+    fn archive_status(&self) -> Option<Status> {
         let host = &self.hosts[&self.controller()?];
-        let status = host.process.as_ref()?.archiver.status(host.time(self.now).log_ms)?;
-        Some(status.state)
+        host.process.as_ref()?.archiver.status(host.time(self.now).log_ms)
     }
 
     /// The first offset of the first partition that each of its running replicas has on disk.

@@ -5,6 +5,7 @@ use super::Bucket;
 use super::inheritance::Ancestry;
 use crate::state::{Asked, Cleaners, Producer};
 use crate::{Faults, PARTITIONS, TOPIC, World};
+use weir_archive::ArchiveError;
 use weir_archive::archiver::{Promotion, Role, Settings};
 use weir_checker::{Event, RecordPosition};
 use weir_core::features::LEVEL_MAX;
@@ -121,8 +122,7 @@ impl World {
 
     /// The role that the controller reports.
     pub fn archive_role(&self) -> Option<Role> {
-        let host = &self.hosts[&self.controller()?];
-        Some(host.process.as_ref()?.archiver.status(host.time(self.now).log_ms)?.role)
+        Some(self.archive_status()?.role)
     }
 
     /// Returns true once a standby has committed the metadata of its predecessor.
@@ -156,9 +156,22 @@ impl World {
             }
 
             let failure = self.archiving().failures.last().cloned();
+            if matches!(failure, Some((_, ArchiveError::Refused(_)))) {
+                self.accept_old_exact_point();
+            }
             assert!(self.now < deadline, "it is not promoted; the last failure is {failure:?}");
             self.heal();
             self.run_beside(predecessor, 100, Faults::None);
+        }
+    }
+
+    /// An administrator names the point that `exact` refuses to choose.
+    fn accept_old_exact_point(&mut self) {
+        let status = self.archive_status().filter(|at| at.message.contains("newest exact point"));
+        if let Some(exact) = status.and_then(|status| status.newest_exact) {
+            self.count("promotion of an old exact point");
+            self.succession().promotion = Some(Promotion::Point(exact.number));
+            self.replace_archivers();
         }
     }
 }

@@ -231,6 +231,48 @@ fn a_missing_segment_is_uploaded_again_although_publishers_outpace_the_uploads()
     world.check_archive();
 }
 
+/// No sweep looks for missing segments.
+fn without_sweeps(world: World) -> World {
+    world.with_archive(Settings { history_ms: FOREVER_MS, ..small_settings() })
+}
+
+#[test]
+fn segments_are_read_back_before_their_records_leave_and_replaced_below_cold_indexes() {
+    for seed in 0..3 {
+        let world = World::new(seed, 3, 3).with_topics(|spec| spec.local_retention_ms = 12_000);
+        let mut world = without_sweeps(world);
+        world.run(21_000, Faults::None);
+        assert!(world.local_starts()[0] > 0 && !world.delete_local_segments().is_empty());
+
+        world.run(60_000, Faults::None);
+        finish(&mut world);
+    }
+}
+
+#[test]
+fn a_lost_cold_segment_is_reported_by_the_next_leader() {
+    let world = World::new(1, 3, 3).with_topics(|spec| spec.local_retention_bytes = 1);
+    let mut world = without_sweeps(world);
+    world.run(12_000, Faults::None);
+    world.bucket().lose(&segment_key(world.group(), listed(&world)[0].name));
+
+    world.crash(world.claims().into_iter().max().unwrap().1);
+    world.run(20_000, Faults::None);
+    assert_eq!(world.archive_state(), Some(State::BucketUnsuitable));
+}
+
+#[test]
+fn a_new_replica_copies_all_records_while_no_point_is_recent() {
+    let mut world = archived(1, 3);
+    world.run(6_000, Faults::None);
+    world.cut_bucket(FOREVER_MS);
+    world.run(5_000, Faults::None);
+
+    world.lose_volume(BrokerId(1 + world.claims()[0].1.0 % 3));
+    world.finish();
+    assert_eq!(world.local_starts(), [0; 3]);
+}
+
 #[test]
 fn a_damaged_entry_that_newer_replicas_lack_is_left_to_the_archive() {
     let mut world = archived(1, 3);

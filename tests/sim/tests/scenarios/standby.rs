@@ -1,7 +1,8 @@
 //! Planned switches, fences, and what a recovery costs. All times are simulated.
 
 use super::*;
-use weir_archive::archiver::{Promotion, Role, Settings};
+use weir_archive::archiver::{Promotion, Role, Settings, State};
+use weir_archive::format::SEGMENTS;
 use weir_sim::archive::{StandbyBucket, small_settings};
 
 const FOREVER_MS: u64 = 1 << 40;
@@ -61,6 +62,35 @@ fn a_switch_loses_no_record_and_no_transaction_while_leaders_change() {
         }
         finish_switch(primary, standby);
     }
+}
+
+#[test]
+fn a_switch_copies_again_what_the_standby_has_lost() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    demote(&mut primary, &mut standby);
+    standby.run_beside(&mut primary, 2_000, Faults::None);
+
+    standby.bucket().list(SEGMENTS).iter().for_each(|(key, _)| standby.bucket().remove(key));
+    standby.promote(Promotion::Final, &primary);
+    finish_switch(primary, standby);
+}
+
+#[test]
+fn exact_does_not_choose_a_point_that_is_far_behind_the_newest() {
+    let lone = weir_sim::queues::declaration("default/lone", &[BrokerId(5)]);
+    let declare = Command::from(CommandKind::DeclareQueue(Box::new(lone)));
+    let world = World::new(1, 5, 3).with_metadata(|meta| assert!(meta.apply(&declare).is_ok()));
+    let (mut primary, mut standby) = followed(world, StandbyBucket::Shared);
+    primary.stop(BrokerId(5), FOREVER_MS);
+    standby.run_beside(&mut primary, 8_000, Faults::None);
+
+    standby.promote(Promotion::Exact, &primary);
+    standby.run_beside(&mut primary, 5_000, Faults::None);
+    assert_eq!(standby.archive_state(), Some(State::PromotionRefused));
+    assert_eq!(primary.archive_role(), Some(Role::Primary));
+
+    standby.await_promotion(&mut primary);
+    assert!(standby.archived_points()[0].is_exact());
 }
 
 #[test]

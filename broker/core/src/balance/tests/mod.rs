@@ -4,6 +4,7 @@ mod goals;
 mod large;
 mod reports;
 mod requests;
+mod room;
 
 use super::planner::Planner;
 use super::report::{Role, Sample};

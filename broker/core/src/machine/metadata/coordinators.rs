@@ -12,7 +12,7 @@ use crate::machine::MachineKind;
 
 /// Number of coordinators of a cluster.
 pub const COORDINATORS_COUNT: u32 = 16;
-/// Replicas of a coordinator, if the cluster has as many brokers.
+/// Fewest replicas of a coordinator, if the cluster has as many brokers.
 const REPLICAS: u32 = 3;
 
 impl MetadataState {
@@ -38,16 +38,17 @@ impl MetadataState {
         outages: &Outages,
     ) -> Result<CreateCoordinators, PlacementError> {
         let brokers = outages.mark(placement::candidates(self));
-        let placed = placement::place(brokers, count, self.coordinator_replicas())?;
+        let placed = placement::place(brokers, count, self.coordinator_replicas(REPLICAS))?;
         let placements =
             placed.iter().map(|p| Placement { brokers: p.iter().map(|b| b.0).collect() });
         Ok(CreateCoordinators { placements: placements.collect() })
     }
 
-    /// Replicas that each coordinator should have. They follow the size of the cluster.
-    pub(super) fn coordinator_replicas(&self) -> u32 {
+    /// Replicas that each coordinator should have, so that it survives what the topic with the most
+    /// replicas does.
+    pub(super) fn coordinator_replicas(&self, most_of_a_topic: u32) -> u32 {
         let active = self.brokers.values().filter(|b| b.phase() == Phase::Active);
-        (active.count() as u32).clamp(1, REPLICAS)
+        (active.count() as u32).clamp(1, most_of_a_topic.max(REPLICAS))
     }
 
     pub(super) fn create_coordinators(

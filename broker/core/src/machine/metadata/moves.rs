@@ -47,7 +47,7 @@ impl Needs {
             replaced: overdue.copied().filter(has_peer).collect(),
             active,
             racks: racks.len(),
-            coordinator_replicas: meta.coordinator_replicas(),
+            coordinator_replicas: meta.coordinator_replicas(meta.most_replicas()),
         }
     }
 
@@ -106,7 +106,7 @@ pub(crate) fn plan(
 ) -> Repairs {
     let meta = situation.meta;
     let brokers = situation.outages.mark(meta.candidates());
-    let mut planner = Planner { meta, situation, usage, needs, room, brokers, queued: 0 };
+    let mut planner = Planner { meta, situation, usage, needs, room, brokers, queued: 0, bytes: 0 };
 
     let with_reason = |id: &u64| {
         let group = meta.groups.get(id).filter(|g| g.is_settled() || planner.may_redirect(g))?;
@@ -116,6 +116,13 @@ pub(crate) fn plan(
     due.sort_by_key(|(reason, _, group)| (group.is_settled(), *reason));
 
     let mut repairs = Repairs::default();
+    for &id in open {
+        if let Some(members) = meta.groups.get(&id).and_then(|group| undrained(situation, group)) {
+            repairs.commands.push(situation.reassign(id, &members, MoveReason::Cancelled, 0));
+            due.retain(|(_, other, _)| *other != id);
+        }
+    }
+
     for (reason, id, group) in due {
         match planner.begin(id, group) {
             Ok(members) => repairs.commands.push(situation.reassign(id, &members, reason, 0)),
@@ -126,6 +133,22 @@ pub(crate) fn plan(
         }
     }
     repairs
+}
+
+/// Returns the former members of a group whose move is for a drain that was cancelled. The targets then
+/// delete their partial copies. A source that a successor on its broker may have deleted cannot stay.
+fn undrained(situation: &Situation<'_>, group: &Assignment) -> Option<Vec<BrokerId>> {
+    let may_stay = |source: &ReplicaRecord| {
+        let mut all = group.replicas.iter().chain(&group.leaving);
+        situation.is_active(BrokerId(source.broker))
+            && !situation.outages.affects(source.broker)
+            && all.all(|other| other.broker != source.broker || other.id == source.id)
+    };
+
+    let targets = group.joining().count();
+    let is_drained = situation.uses_reports() && group.move_reason() == MoveReason::Drain;
+    let is_reversible = targets > 0 && targets == group.sources().count();
+    (is_drained && is_reversible && group.sources().all(may_stay)).then(|| group.former_brokers())
 }
 
 /// Returns true if a replica is assigned to a broker whose disk was lost.
@@ -147,6 +170,8 @@ struct Planner<'a> {
     brokers: Vec<Candidate>,
     /// Number of the moves that have found no free slot.
     queued: usize,
+    /// Size of a replica of the group that is being planned.
+    bytes: u64,
 }
 
 impl Planner<'_> {
@@ -170,13 +195,14 @@ impl Planner<'_> {
         if group.is_settled() && !self.situation.has_majority(group) {
             return Err(MoveObstacle::NoMajority);
         }
-        if self.queued >= QUEUED_MAX {
+        if self.queued >= QUEUED_MAX || self.room.awaits_reports {
             return Err(MoveObstacle::Queued);
         }
 
         let weight = self.situation.weight(self.usage, id);
         let bytes = if weight.is_light(self.situation.limits) { 0 } else { weight.bytes };
         self.room.rank(&mut self.brokers, bytes);
+        self.bytes = weight.bytes;
         let mut members = self.completed(group, self.needs.wanted_replicas(self.meta, group));
         if group.is_settled() {
             members = members.or_else(|| self.without_overdue(group, bytes));
@@ -261,7 +287,13 @@ impl Planner<'_> {
         let best = |accepts_leaving: bool| {
             let is_allowed =
                 |b: &Candidate| !b.is_avoided && (accepts_leaving || !group.is_leaving(b.id));
-            next_broker(&self.brokers, members, is_allowed)
+            let fitting = next_broker(&self.brokers, members, |b| is_allowed(b) && self.fits(b))?;
+
+            // For lack of space, only a repair gives up the spread over racks.
+            let safest = next_broker(&self.brokers, members, is_allowed)?;
+            let in_rack = |broker| in_rack_of(self.meta, broker, members);
+            let is_safe = in_rack(fitting) <= in_rack(safest);
+            (is_safe || waits_for_the_lost(self.meta, group)).then_some(fitting)
         };
 
         let is_withdrawn = |target: &ReplicaRecord| {
@@ -269,6 +301,10 @@ impl Planner<'_> {
         };
         let may_return = group.replicas.len() >= 3 && group.replicas.iter().any(is_withdrawn);
         best(false).or_else(|| best(may_return || waits_for_the_lost(self.meta, group)))
+    }
+
+    fn fits(&self, broker: &Candidate) -> bool {
+        self.room.disk(broker.id).has_room_for(self.bytes)
     }
 
     /// Of some members, chooses the one to remove: a silent one, then one of the fullest rack,
@@ -310,8 +346,9 @@ impl Planner<'_> {
         let mut crowded = members.iter().copied().filter(is_crowded).peekable();
         crowded.peek()?;
 
-        let is_allowed =
-            |b: &Candidate| !b.is_avoided && !b.rack.is_empty() && b.replicas < REPLICAS_MAX;
+        let is_allowed = |b: &Candidate| {
+            !b.is_avoided && !b.rack.is_empty() && b.replicas < REPLICAS_MAX && self.fits(b)
+        };
         let to = next_broker(&self.brokers, members, is_allowed)?;
         let sources = crowded.filter(|from| in_rack(*from) > in_rack(to) + 1);
         Some(replaced(members, self.most_dispensable(sources, members)?, to))

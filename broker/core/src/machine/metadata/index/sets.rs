@@ -19,6 +19,8 @@ enum Set {
     StoredAt(u64),
     /// Groups with a replica in its memory.
     InMemoryAt(u64),
+    /// Topics with this number of replicas, if it exceeds three. It sorts after all other sets.
+    WithReplicas(u32),
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -36,6 +38,9 @@ impl Sets {
         }
         if topic.spec.compaction().is_some() {
             self.set(Set::Compacted, topic.id, is_present);
+        }
+        if topic.spec.replicas > 3 {
+            self.set(Set::WithReplicas(topic.spec.replicas), topic.id, is_present);
         }
 
         let count = usize::from(topic.is_listed());
@@ -89,6 +94,14 @@ impl Metadata {
     /// Returns true if any topic is compacted.
     pub fn has_compacted_topics(&self) -> bool {
         self.ids_in(Set::Compacted).next().is_some()
+    }
+
+    /// The highest number of replicas that a topic has, but at least three.
+    pub(crate) fn most_replicas(&self) -> u32 {
+        match self.index.sets.members.get_max() {
+            Some((Set::WithReplicas(replicas), _)) => *replicas,
+            _ => 3,
+        }
     }
 
     /// Number of the topics that [are listed](Topic::is_listed).

@@ -145,6 +145,16 @@ impl Assignment {
         self.leaving.iter().filter(|replica| !self.is_joining(replica))
     }
 
+    /// Brokers of the assigned replicas, with each target of a move replaced by its source.
+    pub(crate) fn former_brokers(&self) -> Vec<BrokerId> {
+        let mut sources = self.sources();
+        let former = |replica: &ReplicaRecord| {
+            let source = self.is_joining(replica).then(|| sources.next()).flatten();
+            BrokerId(source.unwrap_or(replica).broker)
+        };
+        self.replicas.iter().map(former).collect()
+    }
+
     /// Returns true if a broker has a replica of an earlier assignment.
     pub(crate) fn is_leaving(&self, broker: BrokerId) -> bool {
         self.leaving.iter().any(|replica| replica.broker == broker.0)

@@ -45,6 +45,20 @@ fn coordinators_are_created_once_and_a_group_never_changes_its_own() {
 }
 
 #[test]
+fn coordinators_have_as_many_replicas_as_the_topic_with_the_most() {
+    let mut state = with_coordinators(6);
+    let placements = vec![Placement { brokers: vec![1, 2, 3, 4, 5] }];
+    let spec = TopicSpec { partitions: 1, replicas: 5, ..Default::default() };
+    let topic = ApplyTopic { name: "default/t".into(), spec, placements, ..Default::default() };
+    apply(&mut state, CommandKind::ApplyTopic(topic)).unwrap();
+    assert_eq!(settle(&mut state), BTreeSet::from([5]));
+
+    let delete = Delete { name: "default/t".into(), ..Default::default() };
+    apply(&mut state, CommandKind::DeleteTopic(delete)).unwrap();
+    assert_eq!(settle(&mut state), BTreeSet::from([3]));
+}
+
+#[test]
 fn the_replicas_of_coordinators_follow_the_size_of_the_cluster() {
     let mut state = with_coordinators(1);
     assert_eq!(settle(&mut state), BTreeSet::from([1]));

@@ -1,0 +1,275 @@
+//! Checks that the bucket still has the segments of the partitions that are led here. A segment is
+//! read back before its records leave the disks. Each new leader looks for all segments of its
+//! partition, and so does every leader after a sign that the bucket has lost objects.
+
+use super::messages::Obstacle;
+use super::{Archiver, Event};
+use crate::format::{SEGMENTS, segment_key, segment_of};
+use crate::reader::Unreadable;
+use crate::{Archive, ArchiveError};
+use futures::{StreamExt as _, stream};
+use std::collections::BTreeMap;
+use weir_core::archive::eviction::Listed;
+use weir_core::archive::segments::{Segment, SegmentName};
+use weir_core::ids::RaftGroupId;
+use weir_core::node::Node;
+
+/// Time between two searches for cuts while none is wanted.
+const SEARCH_MS: u64 = 500;
+/// Time between two searches for new leaders, and the shortest before a check is repeated.
+const ROUND_MS: u64 = 2_000;
+/// Limit of the partitions that are checked at one time.
+const GROUPS_MAX: usize = 8;
+/// Limit of the segments that one cut covers, so that their checks are recent.
+const SEGMENTS_PER_CUT: usize = 4;
+/// Intervals between two checks of a partition whose lost records are on no disk here.
+const LOST_INTERVALS: u64 = 6;
+
+/// The sizes of the segments that the bucket has of one group.
+pub(super) type Sizes = BTreeMap<SegmentName, u64>;
+
+/// What the bucket lacks of a partition.
+struct Lack {
+    error: ArchiveError,
+    /// Whether the records are being uploaded again.
+    is_local: bool,
+    /// Monotonic time of the next check.
+    due_ms: u64,
+}
+
+/// What the checks have found.
+#[derive(Default)]
+pub(super) struct Checks {
+    /// Counts the signs that the bucket has lost objects.
+    pub(super) doubts: u64,
+    /// Those after which all partitions were checked.
+    settled_doubts: u64,
+    /// Segments that keep records from leaving the disks.
+    damaged: BTreeMap<RaftGroupId, Lack>,
+    missing: BTreeMap<RaftGroupId, Lack>,
+}
+
+impl Checks {
+    /// Returns false if a new replica of a partition must copy all records that it can.
+    pub(super) fn trusts(&self, group: RaftGroupId) -> bool {
+        self.doubts == self.settled_doubts
+            && !self.damaged.contains_key(&group)
+            && !self.missing.contains_key(&group)
+    }
+
+    /// Why the archive is not current, whatever its newest point says.
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        let worst = self.damaged.values().chain(self.missing.values()).min_by_key(|at| at.is_local);
+        Some(match worst {
+            Some(Lack { error, is_local: false, .. }) => Obstacle::Unsuitable(format!(
+                "{error}, and its leader lacks these records; put the object back, or give them up \
+                 with weir topic trim"
+            )),
+            Some(Lack { error, .. }) => {
+                Obstacle::Other(format!("{error}; its records are being uploaded again"))
+            }
+            None if self.doubts == self.settled_doubts => return None,
+            None => {
+                Obstacle::Other("the bucket has lost objects; checking the segments".to_owned())
+            }
+        })
+    }
+}
+
+impl Archive {
+    /// Returns the segments from `start` on that are not `found` with their sizes, and the indexes
+    /// that cannot be read. It removes the others from `found`.
+    pub(super) async fn find_missing(
+        &self,
+        group: RaftGroupId,
+        listed: &[Segment],
+        start: u64,
+        found: &mut Sizes,
+    ) -> Result<Vec<Unreadable>, ArchiveError> {
+        let mut missing = Vec::new();
+        for entry in listed {
+            let segments =
+                match self.expand_within(group, &[*entry], start..u64::MAX, usize::MAX).await {
+                    Ok(segments) => segments,
+                    Err(index) if index.error.is_damage() => {
+                        missing.push(index);
+                        continue;
+                    }
+                    Err(index) => return Err(index.error),
+                };
+
+            for segment in segments {
+                if found.remove(&segment.name) != Some(segment.object_bytes()) {
+                    let key = segment_key(group, segment.name);
+                    let error = ArchiveError::damaged(&key, "it is missing, or has another size");
+                    missing
+                        .push(Unreadable { segment, error: error.with_offsets(&segment.extent) });
+                }
+            }
+        }
+        Ok(missing)
+    }
+
+    /// Lists the segments below a folder, by group.
+    pub(super) async fn sizes(
+        &self,
+        folder: &str,
+    ) -> Result<BTreeMap<RaftGroupId, Sizes>, ArchiveError> {
+        let mut sizes = BTreeMap::<_, Sizes>::new();
+        for (key, bytes) in self.list(folder).await? {
+            if let Some((group, name)) = segment_of(&key) {
+                sizes.entry(group).or_default().insert(name, bytes);
+            }
+        }
+        Ok(sizes)
+    }
+}
+
+/// Local cuts.
+impl Archiver {
+    pub(super) async fn verify_cuts(&self) {
+        loop {
+            let archive = self.shared.lock().seen_archive;
+            let mut cuts = self.in_all_shards(move |node| node.wanted_cuts(archive)).await;
+            {
+                let now_ms = self.host.now_ms();
+                let damaged = &mut self.shared.lock().checks.damaged;
+                damaged.retain(|group, _| cuts.iter().any(|cut| cut.group == *group));
+                cuts.retain(|cut| damaged.get(&cut.group).is_none_or(|at| at.due_ms <= now_ms));
+            }
+
+            let steps = stream::iter(cuts).map(|cut| self.verify_cut(archive, cut));
+            let outcomes = steps.buffer_unordered(GROUPS_MAX).collect::<Vec<_>>().await;
+            if let Some(error) = outcomes.iter().find_map(|outcome| outcome.clone().err()) {
+                self.host.report(Event::Failed("verify a segment", error));
+                self.host.sleep(ROUND_MS).await;
+            } else if !outcomes.contains(&Ok(true)) {
+                self.host.sleep(SEARCH_MS).await;
+            }
+        }
+    }
+
+    /// Lets the first of these records leave the disks. Returns true if further ones can follow.
+    async fn verify_cut(&self, archive: u64, cut: Listed) -> Result<bool, ArchiveError> {
+        let group = cut.group;
+        let end = match self.read_back(&cut).await {
+            Ok(end) => end.min(cut.offsets.end),
+            Err(unreadable) if unreadable.error.is_damage() => {
+                let lack = self.replace_lost(&cut, vec![unreadable]).await?;
+                self.shared.lock().checks.damaged.extend(lack.map(|lack| (group, lack)));
+                return Ok(false);
+            }
+            Err(unreadable) => return Err(unreadable.error),
+        };
+
+        self.shared.lock().checks.damaged.remove(&group);
+        let propose = move |node: &mut Node| node.cut_verified(group, archive, end);
+        let is_proposed = self.host.in_shard(self.host.shards().of(group), propose).await?;
+        Ok(is_proposed && end < cut.offsets.end)
+    }
+
+    /// Returns the offset up to which the first segments were read.
+    async fn read_back(&self, cut: &Listed) -> Result<u64, Unreadable> {
+        let Listed { group, offsets, segments } = cut;
+        let first = self.archive.expand_within(*group, segments, offsets.clone(), SEGMENTS_PER_CUT);
+
+        let mut end = offsets.start;
+        for segment in first.await?.into_iter().filter(|segment| segment.level == 0) {
+            let _memory = self.host.reserve(segment.object_bytes()).await;
+            let checked = self.archive.checked_segment(*group, &segment).await;
+            checked.map_err(|error| Unreadable { segment, error })?;
+            end = segment.extent.end;
+        }
+        Ok(end)
+    }
+}
+
+/// Missing segments.
+impl Archiver {
+    pub(super) async fn find_losses(&self) {
+        // By group: the archive, the term and the doubts of its last check.
+        let mut checked = BTreeMap::new();
+        loop {
+            self.host.sleep(ROUND_MS).await;
+            let (archive, doubts) = {
+                let shared = self.shared.lock();
+                (shared.seen_archive, shared.checks.doubts)
+            };
+            let led = self.in_all_shards(move |node| node.archived_groups(archive)).await;
+            let mut due = BTreeMap::from_iter(
+                led.into_iter().map(|(group, term)| (group, (archive, term, doubts))),
+            );
+            checked.retain(|group, _| due.contains_key(group));
+            {
+                let now_ms = self.host.now_ms();
+                let missing = &mut self.shared.lock().checks.missing;
+                missing.retain(|group, _| due.contains_key(group));
+                due.retain(|group, check| {
+                    checked.get(group) != Some(check)
+                        || missing.get(group).is_some_and(|lack| lack.due_ms <= now_ms)
+                });
+            }
+
+            let check = |(group, check)| async move {
+                (group, check, self.find_loss(archive, group).await)
+            };
+            let mut outcomes = stream::iter(due).map(check).buffer_unordered(GROUPS_MAX);
+            let mut failure = None;
+            while failure.is_none()
+                && let Some((group, check, outcome)) = outcomes.next().await
+            {
+                checked.extend(outcome.is_ok().then_some((group, check)));
+                failure = outcome.err();
+            }
+            match failure {
+                Some(error) => self.host.report(Event::Failed("look for missing segments", error)),
+                None => self.shared.lock().checks.settled_doubts = doubts,
+            }
+        }
+    }
+
+    async fn find_loss(&self, archive: u64, group: RaftGroupId) -> Result<(), ArchiveError> {
+        let list = move |node: &mut Node| node.listed_segments(group, archive);
+        let Some(listed) = self.host.in_shard(self.host.shards().of(group), list).await? else {
+            return Ok(());
+        };
+
+        let mut sizes = self.archive.sizes(&format!("{SEGMENTS}/{group}")).await?;
+        let found = sizes.entry(group).or_default();
+        let lost = self.archive.find_missing(group, &listed.segments, listed.offsets.start, found);
+        let lack = self.replace_lost(&listed, lost.await?).await?;
+
+        let missing = &mut self.shared.lock().checks.missing;
+        missing.remove(&group);
+        missing.extend(lack.map(|lack| (group, lack)));
+        Ok(())
+    }
+
+    /// Has the records of lost segments uploaded again. Returns the worst loss that still matters.
+    async fn replace_lost(
+        &self,
+        listed: &Listed,
+        lost: Vec<Unreadable>,
+    ) -> Result<Option<Lack>, ArchiveError> {
+        if lost.is_empty() {
+            return Ok(None);
+        }
+
+        let Listed { group, segments, .. } = listed.clone();
+        let replace = move |node: &mut Node| {
+            let outcomes = lost.into_iter().filter_map(|Unreadable { segment, error }| {
+                let entry = segments.iter().find(|at| at.extent.end >= segment.extent.end)?;
+                Some((node.replace_damaged(group, entry, &segment)?, error))
+            });
+            outcomes.min_by_key(|(is_local, _)| *is_local)
+        };
+        let worst = self.host.in_shard(self.host.shards().of(group), replace).await?;
+
+        Ok(worst.map(|(is_local, error)| {
+            self.host.report(Event::Failed("find a segment", error.clone()));
+            let intervals = if is_local { 1 } else { LOST_INTERVALS };
+            let due_ms = self.host.now_ms() + ROUND_MS.max(intervals * self.settings.interval_ms);
+            Lack { error, is_local, due_ms }
+        }))
+    }
+}

@@ -30,6 +30,8 @@ override WEIR_CACHE := $(shell WEIR_CACHE='$(WEIR_CACHE)' ./.ci/cache-dir)
 export WEIR_CACHE
 TOOLS := $(WEIR_CACHE)/tools
 export PATH := $(TOOLS)/bin:$(PATH)
+# No test may reach the developer's own cluster, or present its credentials.
+unexport WEIR_CONTEXT WEIR_SERVER WEIR_CA_FILE WEIR_TLS_SERVER_NAME WEIR_TOKEN_FILE WEIR_CERT_FILE WEIR_KEY_FILE WEIR_USER WEIR_PASSWORD_FILE
 SUITES := $(shell sed -n 's/^\[\([a-z0-9-]*\)\]$$/\1/p' tests/suites.toml)
 
 .PHONY: $(SUITES) $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' Makefile) programs-amd64 programs-arm64
@@ -56,7 +58,7 @@ check: test-needs ## lint and test what the changes since BASE (main) can affect
 system: deps test-room nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
 	$(NEXTEST) --test system $(ONLY)
 
-unit: deps test-room nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
+unit: go deps test-room nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
 	RUNS=$(RUNS) $(NEXTEST) --filterset 'not binary(system)' $(ONLY)
 
 e2e: e2e-needs programs ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)

@@ -11,6 +11,7 @@ trap 'kill $server 2>/dev/null || true; wait $server 2>/dev/null || true; rm -rf
 for _ in $(seq 300); do [ -s "$data/said" ] && break; kill -0 $server || exit 1; sleep 0.1; done
 WEIR_SERVER=$(grep -o '"client":"[^"]*"' "$data/said" | cut -d'"' -f4 | paste -sd,)
 export WEIR_SERVER
+unset WEIR_CONTEXT # it would replace these addresses
 for _ in $(seq 300); do [ "$("$bin/weir" subscription list | grep -c default/)" -ge 8 ] && break; sleep 0.1; done
 stories="decoupling peak_shaving distribution completion registration"
 [ -n "${PYTHON:-}" ] || stories+=" checkout"

@@ -4,6 +4,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 WEIR_BIN_DIR=$(realpath -m "${WEIR_BIN_DIR:-$root/target/debug}")
 WEIR_CACHE=$("$root/.ci/cache-dir")
 export WEIR_BIN_DIR WEIR_CACHE PYTHONPATH=$root/tests/harness PYTHONDONTWRITEBYTECODE=1
+unset WEIR_CONTEXT # it would replace the addresses of the test's brokers
 work=$(mktemp -d)
 servers=()
 

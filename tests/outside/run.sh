@@ -39,6 +39,7 @@ serve() { # WEIR
   start serve.log '"brokers"' 120 "$1" serve -o json --listen 127.0.0.1:0 --data data --manifests "$checkout/examples"
   WEIR_SERVER=$(grep '^{.*"brokers"' serve.log | jq -r '.brokers[0].client')
   export WEIR_SERVER
+  unset WEIR_CONTEXT
   for _ in $(seq 600); do "$1" subscription describe mail > /dev/null 2>&1 && return; sleep 0.2; done
   fail "the subscription mail was not created"
 }

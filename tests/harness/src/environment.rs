@@ -48,6 +48,9 @@ pub fn cache_dir() -> PathBuf {
 
 /// Folder of Weir's programs: `WEIR_BIN_DIR`, or the one into which cargo has built this test.
 pub fn programs() -> PathBuf {
+    let context = std::env::var_os("WEIR_CONTEXT");
+    assert!(context.is_none(), "unset WEIR_CONTEXT: the tests would change that cluster");
+
     let beside = || std::env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
     std::env::var_os("WEIR_BIN_DIR").map_or_else(beside, PathBuf::from)
 }

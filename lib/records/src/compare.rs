@@ -23,13 +23,17 @@ const APPENDED_HEADERS_MAX: usize = 32;
 /// Header with the data that an application passes along with a trace. An interceptor may write it
 /// again, with its members in another order.
 const BAGGAGE: &[u8] = b"baggage";
-/// Most members of baggage that may change their order.
+/// Prefixes of headers that have one member of baggage each, in OpenTracing and Jaeger.
+const BAGGAGE_PREFIXES: [&[u8]; 2] = [b"ot-baggage-", b"uberctx-"];
+/// Prefix of the members of baggage that belong to Sentry's trace context.
+const SENTRY_MEMBERS: &[u8] = b"sentry-";
+/// Most different members of baggage that may change their order.
 const BAGGAGE_MEMBERS_MAX: usize = 180;
 
 /// Headers of a trace context, which a tracing interceptor replaces with that of a new span. They
 /// are those of W3C, Zipkin, Jaeger, OpenTracing, Datadog, SkyWalking, X-Ray, Google Cloud,
-/// Elastic, New Relic and Sentry. A name that ends with a hyphen is a prefix.
-const TRACE_HEADERS: [&str; 15] = [
+/// Elastic, New Relic, Sentry, OpenCensus and Instana. A name that ends with `-` or `_` is a prefix.
+const TRACE_HEADERS: [&str; 18] = [
     "traceparent",
     "tracestate",
     "b3",
@@ -43,8 +47,11 @@ const TRACE_HEADERS: [&str; 15] = [
     "x-amzn-trace-id",
     "x-cloud-trace-context",
     "elasticapmtraceparent",
+    "elastic-apm-traceparent",
     "newrelic",
     "sentry-trace",
+    "grpc-trace-bin",
+    "x_instana_",
 ];
 
 /// Returns true if `sent` has the keys, values and headers of `stored` in the same order. It may
@@ -101,21 +108,24 @@ impl EncodedRecord<'_> {
 
     fn compared_headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
         let headers = self.fields.headers(self.records);
-        headers.filter(|(name, _)| !is_trace_header(name) && *name != BAGGAGE)
+        headers.filter(|(name, _)| !is_trace_header(name) && !is_baggage(name))
     }
 
     /// The first members may have another order, and may be repeated.
     fn repeats_baggage(&self, stored: &Self) -> bool {
         let (mut sent, mut stored) = (self.baggage(), stored.baggage());
-        let first = BTreeSet::from_iter(sent.by_ref().take(BAGGAGE_MEMBERS_MAX));
-        first == BTreeSet::from_iter(stored.by_ref().take(BAGGAGE_MEMBERS_MAX)) && sent.eq(stored)
+        first_members(&mut sent) == first_members(&mut stored) && sent.eq(stored)
     }
 
     /// Returns the members of all headers with baggage.
-    fn baggage(&self) -> impl Iterator<Item = &[u8]> {
-        let headers = self.fields.headers(self.records).filter(|(name, _)| *name == BAGGAGE);
-        let values = headers.filter_map(|(_, value)| value);
-        values.flat_map(|value| value.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
+    fn baggage(&self) -> impl Iterator<Item = Member<'_>> {
+        let headers = self.fields.headers(self.records).filter(|(name, _)| is_baggage(name));
+        let members = headers.flat_map(|(name, value)| {
+            let is_separator = move |byte: &u8| name == BAGGAGE && *byte == b',';
+            let members = value.into_iter().flat_map(move |value| value.split(is_separator));
+            members.map(move |member| (name, member.trim_ascii()))
+        });
+        members.filter(|(name, member)| *name != BAGGAGE || !member.starts_with(SENTRY_MEMBERS))
     }
 
     fn bytes(&self, field: &Option<Range<usize>>) -> Option<&[u8]> {
@@ -123,9 +133,27 @@ impl EncodedRecord<'_> {
     }
 }
 
+/// A member of baggage, after the name of its header.
+type Member<'a> = (&'a [u8], &'a [u8]);
+
+fn first_members<'a>(members: &mut impl Iterator<Item = Member<'a>>) -> BTreeSet<Member<'a>> {
+    let mut first = BTreeSet::new();
+    while first.len() <= BAGGAGE_MEMBERS_MAX
+        && let Some(member) = members.next()
+    {
+        first.insert(member);
+    }
+    first
+}
+
+fn is_baggage(name: &[u8]) -> bool {
+    name == BAGGAGE || BAGGAGE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+}
+
 fn is_trace_header(name: &[u8]) -> bool {
     TRACE_HEADERS.iter().any(|known| {
-        let compared = if known.ends_with('-') { name.get(..known.len()) } else { Some(name) };
+        let is_prefix = known.ends_with(['-', '_']);
+        let compared = if is_prefix { name.get(..known.len()) } else { Some(name) };
         compared.is_some_and(|name| name.eq_ignore_ascii_case(known.as_bytes()))
     })
 }
@@ -224,6 +252,25 @@ mod tests {
     }
 
     #[test]
+    fn baggage_may_have_a_header_for_each_member_or_hold_a_trace_context() {
+        let (tenant, user) = (("uberctx-tenant", "a"), ("ot-baggage-user", "1"));
+        assert!(repeats_with_headers(&[user, tenant], &[tenant, user]));
+        assert!(!repeats_with_headers(&[("uberctx-tenant", "b"), user], &[tenant, user]));
+
+        let stored = [("baggage", "sentry-trace_id=1,user=1")];
+        assert!(repeats_with_headers(&[("baggage", "sentry-trace_id=2,user=1")], &stored));
+        assert!(!repeats_with_headers(&[("baggage", "sentry-trace_id=1,user=2")], &stored));
+    }
+
+    #[test]
+    fn the_largest_baggage_may_be_appended_again() {
+        let members = Vec::from_iter((0..BAGGAGE_MEMBERS_MAX).map(|at| format!("k{at}=v")));
+        let header = ("baggage", &members.join(",")[..]);
+
+        assert!(repeats_with_headers(&[header; 3], &[header]));
+    }
+
+    #[test]
     fn a_trace_context_may_be_most_of_a_record() {
         let state = "x".repeat(TRACE_CONTEXT_BYTES);
 
@@ -235,7 +282,7 @@ mod tests {
     fn a_repetition_may_have_another_trace_context() {
         let id = ("id", "7");
 
-        for name in ["traceparent", "X-B3-SpanId", "x-datadog-parent-id"] {
+        for name in ["traceparent", "X-B3-SpanId", "x-datadog-parent-id", "X_INSTANA_S"] {
             let stored = [(name, "18446744073709551615"), id];
             assert!(repeats_with_headers(&[id, (name, "1")], &stored), "{name}");
             assert!(!repeats_with_headers(&[("id", "8"), (name, "1")], &stored), "{name}");

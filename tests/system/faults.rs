@@ -384,9 +384,15 @@ async fn a_jump_of_the_wall_clock_expires_no_record_early_and_is_not_a_clock_err
 async fn partitions_that_look_for_their_leaders_together_share_one_request() {
     let (cluster, client) = cluster::start_with_partitions(1, 16).await;
     let gets = r#"weir_request_seconds_count{method="Metadata/Get""#;
-    let before = cluster.metric(0, gets).await;
+    // A request is counted a moment after its answer.
+    let before = eventually("the earlier requests are counted", async || {
+        let first = cluster.metric(0, gets).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        if cluster.metric(0, gets).await == first { Ok(first) } else { Err(first.to_string()) }
+    })
+    .await;
+
     futures::future::try_join_all((0..16).map(|at| client.look_up("t", at))).await.unwrap();
-    // A request is counted a moment after its answer, so the first count can lack one.
     let requests = cluster.metric(0, gets).await - before;
     assert!(before > 0.0 && requests <= 2.0, "{requests} after {before}");
 }

@@ -308,7 +308,10 @@ impl Shared {
                 () = self.out.closed() => Err(Error::stopping()),
             };
             let error = match attached {
-                Ok(attached) => self.serve(&source, attached, &turns).await,
+                Ok(attached) => {
+                    isolation = Isolation::default();
+                    self.serve(&source, attached, &turns).await
+                }
                 Err(error) => error,
             };
             if self.out.is_closed() || !is_awaited(&error) {

@@ -31,8 +31,8 @@ pub(super) type Sizes = BTreeMap<SegmentName, u64>;
 /// What the bucket lacks of a partition.
 struct Lack {
     error: ArchiveError,
-    /// Whether the records are being uploaded again.
-    is_local: bool,
+    /// End of the lost offsets that are on no disk here. Without such, all are being uploaded again.
+    cold_end: Option<u64>,
     /// Monotonic time of the next check.
     due_ms: u64,
 }
@@ -59,11 +59,11 @@ impl Checks {
 
     /// Why the archive is not current, whatever its newest point says.
     pub(super) fn obstacle(&self) -> Option<Obstacle> {
-        let worst = self.damaged.values().chain(self.missing.values()).min_by_key(|at| at.is_local);
+        let worst = self.damaged.values().chain(self.missing.values()).max_by_key(|at| at.cold_end);
         Some(match worst {
-            Some(Lack { error, is_local: false, .. }) => Obstacle::Unsuitable(format!(
-                "{error}, and its leader lacks these records; put the object back, or give them up \
-                 with weir topic trim"
+            Some(Lack { error, cold_end: Some(end), .. }) => Obstacle::Unsuitable(format!(
+                "{error}, and its leader lacks the records before offset {end}; put the object back, \
+                 or give them up with weir topic trim TOPIC --partition N --before {end}"
             )),
             Some(Lack { error, .. }) => {
                 Obstacle::Other(format!("{error}; its records are being uploaded again"))
@@ -259,17 +259,18 @@ impl Archiver {
         let replace = move |node: &mut Node| {
             let outcomes = lost.into_iter().filter_map(|Unreadable { segment, error }| {
                 let entry = segments.iter().find(|at| at.extent.end >= segment.extent.end)?;
-                Some((node.replace_damaged(group, entry, &segment)?, error))
+                let cold = node.replace_damaged(group, entry, &segment)?;
+                Some(((!cold.is_empty()).then_some(cold.end), error))
             });
-            outcomes.min_by_key(|(is_local, _)| *is_local)
+            outcomes.max_by_key(|(cold_end, _)| *cold_end)
         };
         let worst = self.host.in_shard(self.host.shards().of(group), replace).await?;
 
-        Ok(worst.map(|(is_local, error)| {
+        Ok(worst.map(|(cold_end, error)| {
             self.host.report(Event::Failed("find a segment", error.clone()));
-            let intervals = if is_local { 1 } else { LOST_INTERVALS };
+            let intervals = if cold_end.is_none() { 1 } else { LOST_INTERVALS };
             let due_ms = self.host.now_ms() + ROUND_MS.max(intervals * self.settings.interval_ms);
-            Lack { error, is_local, due_ms }
+            Lack { error, cold_end, due_ms }
         }))
     }
 }

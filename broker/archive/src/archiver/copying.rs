@@ -1,12 +1,14 @@
 //! A standby's copy of a point: its journals and segments under the same names, and the point last.
 //! Every frame that the point needs is checked on the way.
 
+use super::checks::Sizes;
 use super::{Archiver, Event, ObjectKind};
 use crate::format::{
-    JournalName, ObjectWriter, Piece, PiecePlace, Point, StoredEntry, frame_in, point_key,
-    segment_key,
+    JournalName, ObjectWriter, Piece, PiecePlace, Point, SEGMENTS, StoredEntry, frame_in,
+    point_key, segment_key,
 };
 use crate::{Archive, ArchiveError};
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +29,8 @@ pub(super) struct Copied {
     /// False while a point of another generation is copied. Its logs may start earlier, and so need
     /// more of an index's segments.
     are_indexes_whole: bool,
+    /// During a repair, the sizes of the own segments. One with a wrong size is copied again.
+    sizes: Option<BTreeMap<RaftGroupId, Sizes>>,
 }
 
 /// Names the segments of the groups.
@@ -75,7 +79,8 @@ impl Archiver {
         }
 
         let (named, _) = self.copy_journals(source, point, None).await?;
-        self.copy_segments(source, point, &named, &Copied::default()).await?;
+        let own = Copied { sizes: Some(self.archive.sizes(SEGMENTS).await?), ..Default::default() };
+        self.copy_segments(source, point, &named, &own).await?;
         self.find_all_segments(point).await
     }
 
@@ -140,8 +145,25 @@ impl Archiver {
             pieces.push(piece);
         }
 
-        self.upload(ObjectKind::Journal, ObjectWriter::copy_of(key, object)).await?;
+        self.store_copy(ObjectKind::Journal, key, object).await?;
         Ok((pieces, memory))
+    }
+
+    /// Its key has a random part, so an own object with other content is damaged, and is replaced.
+    async fn store_copy(
+        &self,
+        kind: ObjectKind,
+        key: String,
+        object: Bytes,
+    ) -> Result<(), ArchiveError> {
+        let copy = || ObjectWriter::copy_of(key.clone(), object.clone());
+        match self.upload(kind, copy()).await {
+            Err(ArchiveError::Interrupted(_)) => {
+                self.delete(vec![key.clone()]).await?;
+                self.upload(kind, copy()).await
+            }
+            stored => stored,
+        }
     }
 
     /// A named segment may be gone because the point no longer lists it. Only then is the state of
@@ -195,7 +217,13 @@ impl Archiver {
                 return Ok(());
             }
 
-            let is_present = self.archive.has(&key).await?;
+            let is_present = match &copied.sizes {
+                Some(sizes) => {
+                    let size = sizes.get(&group).and_then(|sizes| sizes.get(&segment.name));
+                    size == Some(&segment.object_bytes())
+                }
+                None => self.archive.has(&key).await?,
+            };
             if segment.level > 0 && !(is_present && copied.are_indexes_whole) {
                 for below in source.footer(group, &segment).await?.segments {
                     self.copy_segment(source, group, below, start, copied).await?;
@@ -208,7 +236,7 @@ impl Archiver {
 
             let _memory = self.host.reserve(segment.object_bytes()).await;
             let object = source.checked_segment(group, &segment).await?;
-            self.upload(ObjectKind::Segment, ObjectWriter::copy_of(key, object)).await
+            self.store_copy(ObjectKind::Segment, key, object).await
         })
     }
 }

@@ -206,8 +206,8 @@ impl Archiver {
         self.move_horizon(&mut point);
         if self.is_demoted {
             let why_not = why_not_final(meta, &noted, &point);
-            point.is_final = why_not.is_none();
             obstacle = obstacle.or(why_not.map(ArchiveError::Interrupted));
+            point.is_final = obstacle.is_none();
         }
 
         self.upload(ObjectKind::Point, ObjectWriter::of(point_key(point.number), &point)).await?;

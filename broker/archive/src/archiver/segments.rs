@@ -90,10 +90,7 @@ impl Archiver {
             }
             Material::Replacement(batches) => {
                 let segments = self.store_all(group, &writer, batches).await?;
-                match segments[..] {
-                    [only] => only,
-                    _ => self.store(writer().with_segments(segments)).await?,
-                }
+                self.unite(&writer, segments).await?
             }
             Material::Patch { index, batches } => {
                 self.patch(group, &writer, index, batches).await?
@@ -122,7 +119,7 @@ impl Archiver {
         Ok(segments)
     }
 
-    /// Replaces one segment below an index, and so each index above it. Returns the highest one.
+    /// Replaces one segment or index below an index, and so each index above it. Returns the highest one.
     async fn patch(
         &self,
         group: RaftGroupId,
@@ -131,20 +128,41 @@ impl Archiver {
         batches: Batches,
     ) -> Result<Segment, ArchiveError> {
         let offsets = batches.offsets();
-        let path = self.archive.expand_within(group, &[index], offsets.clone(), 1).await;
-        let path = path.map_err(|unreadable| unreadable.error)?;
+        let (mut path, mut replaced) = (Vec::new(), index);
+        while (replaced.extent.start..replaced.extent.end) != offsets {
+            let below = self.archive.footer(group, &replaced).await?.segments;
+            let Some(at) = below.iter().position(|at| at.extent.overlaps(&offsets)) else {
+                return Err(ArchiveError::Interrupted("its index has changed".to_owned()));
+            };
+            replaced = below[at];
+            path.push((below, at));
+        }
 
         let mut new = self.store_all(group, writer, batches).await?;
         if new[0].extent.start != offsets.start {
             return Err(ArchiveError::Interrupted("compaction has merged its batches".to_owned()));
         }
-        for (above, replaced) in path.iter().zip(&path[1..]).rev() {
-            let mut below = self.archive.footer(group, above).await?.segments;
-            let at = below.iter().position(|at| at == replaced).expect("objects never change");
+        if replaced.level > 0 {
+            new = vec![self.unite(writer, new).await?];
+        }
+
+        for (mut below, at) in path.into_iter().rev() {
             below.splice(at..=at, new);
             new = vec![self.store(writer().with_segments(below)).await?];
         }
-        Ok(new[0])
+        self.unite(writer, new).await
+    }
+
+    /// Returns the only segment, or else a new index of them.
+    async fn unite(
+        &self,
+        writer: &(dyn Fn() -> SegmentWriter + Sync),
+        segments: Vec<Segment>,
+    ) -> Result<Segment, ArchiveError> {
+        match segments[..] {
+            [only] => Ok(only),
+            _ => self.store(writer().with_segments(segments)).await,
+        }
     }
 
     async fn store(&self, writer: SegmentWriter) -> Result<Segment, ArchiveError> {

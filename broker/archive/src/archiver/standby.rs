@@ -136,7 +136,7 @@ impl Archiver {
             known.is_well = true;
             return Ok(None);
         };
-        let chosen = self.choose(promotion, &newest).await?;
+        let chosen = self.choose(&self.archive, promotion, &newest).await?;
 
         // Only a listing finds the point if its creation seems to fail.
         let last = std::mem::take(&mut known.own).number;
@@ -214,7 +214,7 @@ impl Archiver {
         if standby.replaces.is_none() || newest.owner() == meta.cluster_id {
             return Ok(());
         }
-        let chosen = self.choose(promotion, &newest).await?;
+        let chosen = self.choose(&self.archive, promotion, &newest).await?;
         if standby.source.is_some() {
             self.complete_copy(source, &chosen).await?;
         }
@@ -224,7 +224,11 @@ impl Archiver {
         // A running source has gone on meanwhile.
         if promotion != Promotion::Final {
             known.source = self.find_newest(source, &known.source).await?;
-            check_replaced(standby, meta, known.source.point.as_deref().ok_or_else(no_point)?)?;
+            let newest = known.source.point.as_deref().ok_or_else(no_point)?;
+            check_replaced(standby, meta, newest)?;
+            if promotion == Promotion::Exact {
+                self.choose(source, promotion, newest).await?;
+            }
         }
         let may_be_late = standby.source.is_some() && promotion != Promotion::Final;
         let fence = match self.fence(source, meta, &known.source).await {
@@ -236,8 +240,13 @@ impl Archiver {
     }
 
     /// Refuses an exact point that lacks much more than an interval. That choice is a person's.
-    async fn choose(&self, promotion: Promotion, newest: &Point) -> Result<Point, ArchiveError> {
-        let chosen = choose_in(&self.archive, promotion, newest).await?;
+    async fn choose(
+        &self,
+        archive: &Archive,
+        promotion: Promotion,
+        newest: &Point,
+    ) -> Result<Point, ArchiveError> {
+        let chosen = choose_in(archive, promotion, newest).await?;
         let behind_ms = newest.time_ms.saturating_sub(chosen.time_ms);
         let is_behind = |(id, record): (&u64, &GroupRecord)| {
             let earlier = chosen.groups.get(id).map(|record| record.chain.index);

@@ -146,7 +146,7 @@ impl Archiver {
         Ok(None)
     }
 
-    async fn delete(&self, keys: Vec<String>) -> Result<u64, ArchiveError> {
+    pub(super) async fn delete(&self, keys: Vec<String>) -> Result<u64, ArchiveError> {
         let count = keys.len() as u64;
         let delete = |key: String| async move { self.archive.objects.delete(&key).await };
         let deletions = stream::iter(keys).map(delete).buffer_unordered(REQUESTS_MAX);

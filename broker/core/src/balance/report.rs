@@ -67,6 +67,9 @@ pub(crate) struct ReplicaReport {
     /// Epoch of the assignment to which `remaining_bytes` refers.
     #[prost(uint64, tag = "7")]
     pub(crate) epoch: u64,
+    /// At a leader, the bytes that a new replica copies if it leaves the others to the archive.
+    #[prost(uint64, optional, tag = "8")]
+    pub(crate) copy_bytes: Option<u64>,
 }
 
 /// What a replica does. Its rates are measured anew when that changes.
@@ -91,4 +94,5 @@ pub(crate) struct Sample {
     pub(crate) written: u64,
     pub(crate) read: u64,
     pub(crate) remaining_bytes: Option<u64>,
+    pub(crate) copy_bytes: Option<u64>,
 }

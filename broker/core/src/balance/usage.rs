@@ -221,6 +221,12 @@ impl Usage {
         self.groups.get(&group).map_or(0, |usage| usage.log.bytes.min(FIGURE_MAX))
     }
 
+    /// Bytes that a new replica copies.
+    pub(crate) fn copy_bytes(&self, group: u64) -> u64 {
+        let shortened = self.groups.get(&group).and_then(|usage| usage.log.copy_bytes);
+        shortened.unwrap_or(u64::MAX).min(self.bytes(group))
+    }
+
     /// Bytes that the joining replicas of a group lack together.
     pub(super) fn remaining_bytes(&self, id: u64, group: &Assignment) -> u64 {
         let total = self.bytes(id) * group.joining().count() as u64;

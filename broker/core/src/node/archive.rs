@@ -11,7 +11,7 @@ use crate::ids::{BrokerId, RaftGroupId};
 use crate::node::Node;
 use crate::replica::Replica;
 use std::collections::BTreeSet;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 /// The state of a node about the archive.
 #[derive(Default)]
@@ -85,13 +85,13 @@ impl Node {
     }
 
     /// Uploads the records of a `damaged` segment again, which is `listed` or below that index.
-    /// Returns whether they are local; `None` unless a leader here still needs that segment.
+    /// Returns the offsets that are not local; `None` unless a leader here still needs that segment.
     pub fn replace_damaged(
         &mut self,
         id: RaftGroupId,
         listed: &Segment,
         damaged: &Segment,
-    ) -> Option<bool> {
+    ) -> Option<Range<u64>> {
         let group = self.groups.get_mut(&id).filter(|group| group.serves())?;
         let state = group.machine().partition()?;
         let is_needed =

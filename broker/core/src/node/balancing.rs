@@ -204,9 +204,12 @@ impl Node {
 
     pub(super) fn samples(&self) -> Vec<Sample> {
         let partitions = self.groups.values().filter(|replica| replica.id() != METADATA_GROUP);
-        partitions
-            .filter_map(|replica| Some(sample(replica, self.meta.assignment(replica.id())?)))
-            .collect()
+        let samples = partitions.filter_map(|replica| {
+            let first = self.first_copied_offset(replica.id());
+            let copy_bytes = first.map(|offset| replica.bytes_from(offset));
+            Some(Sample { copy_bytes, ..sample(replica, self.meta.assignment(replica.id())?) })
+        });
+        samples.collect()
     }
 
     /// Adds the samples of one shard, and sends the report after the last shard's.
@@ -251,5 +254,6 @@ fn sample(replica: &Replica, group: &Assignment) -> Sample {
         written: tail.written_load(),
         read: tail.read_bytes(),
         remaining_bytes: is_copying.then(|| joining().map(|member| lacking(member.id)).sum()),
+        copy_bytes: None,
     }
 }

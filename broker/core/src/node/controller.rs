@@ -77,16 +77,27 @@ pub(super) fn group_that_needs(
     };
     let mut held = meta.groups.iter().filter(|(_, group)| !group.is_volatile && is_held(group));
     let needing = held.find(|(id, group)| {
-        let needs_former = group.joining_from > 0 && !is_led_without(RaftGroupId(**id));
-        !keeps_majority(group, needs_former, |other| other != broker && runs(other))
+        let remains = |other| other != broker && runs(other);
+        let former = group.replicas.iter().chain(&group.leaving).filter(|r| !group.is_joining(r));
+        let keeps_former = || keeps_majority(group, former.clone(), remains);
+        let keeps_new = keeps_majority(group, group.replicas.iter(), remains);
+        let is_target = group.replica_on(broker).is_some_and(|replica| group.is_joining(&replica));
+
+        // A group whose members change needs its former voters, too, because the new ones may be
+        // empty. A leader shows that it has the voters that it needs at present.
+        let is_spared = match group.joining_from {
+            0 => keeps_new,
+            _ if is_led_without(RaftGroupId(**id)) => keeps_new || is_target && keeps_former(),
+            _ => keeps_new && keeps_former(),
+        };
+        !is_spared
     });
     needing.map(|(id, _)| RaftGroupId(*id))
 }
 
-/// A group whose members change needs its former voters, too, because the new ones may be empty.
-fn keeps_majority(
+fn keeps_majority<'a>(
     group: &Assignment,
-    needs_former: bool,
+    members: impl Iterator<Item = &'a ReplicaRecord> + Clone,
     remains: impl Fn(BrokerId) -> bool,
 ) -> bool {
     let can_vote = |replica: &ReplicaRecord| {
@@ -94,13 +105,9 @@ fn keeps_majority(
         let has_successor = group.replica_on(broker).is_some_and(|new| new.id != replica.id);
         remains(broker) && !has_successor
     };
-    let is_majority = |members: Vec<&ReplicaRecord>| {
-        let voters = || members.iter().filter(|member| !member.learner);
-        2 * voters().filter(|voter| can_vote(voter)).count() > voters().count()
-    };
 
-    let former = group.replicas.iter().chain(&group.leaving).filter(|r| !group.is_joining(r));
-    is_majority(group.replicas.iter().collect()) && (!needs_former || is_majority(former.collect()))
+    let voters = members.filter(|member| !member.learner);
+    2 * voters.clone().filter(|voter| can_vote(voter)).count() > voters.count()
 }
 
 #[cfg(test)]
@@ -133,5 +140,7 @@ mod tests {
         assert!(spares_if(&[1, 2, 13], &[3], true), "it votes until the store is replaced");
         assert!(!spares(&[12], &[1]), "the only replica is moving away");
         assert!(!spares(&[1, 12, 13], &[]), "the only replica is being copied");
+        assert!(spares_if(&[11], &[2], true), "the source of the only replica leads");
+        assert!(!spares(&[11], &[2]) && !spares_if(&[11], &[9], true));
     }
 }

@@ -71,17 +71,22 @@ impl Node {
 
     /// Lets a replica that is about to join begin with the newest checkpoint that a recent point covers.
     pub(super) fn shorten_copy(&mut self, id: RaftGroupId, assignment: &Assignment) {
-        let Some((group, spec)) = self.tiered(id) else { return };
+        let Some((group, _)) = self.tiered(id) else { return };
         let members = group.raft.raft.prs();
         let has_all = assignment.replicas.iter().all(|replica| members.get(replica.id).is_some());
-        if has_all || self.now.mono_ms >= group.tiering.trusted_until_ms {
-            return;
+        if !has_all && let Some(cold_offset) = self.first_copied_offset(id) {
+            self.propose_local_cut(id, LocalCut { removed_offset: 0, cold_offset });
         }
+    }
 
-        let recorded = group.recorded_offset(spec);
+    /// At a leader, the offset of that checkpoint. `None` if a new replica must copy all it can.
+    pub(super) fn first_copied_offset(&self, id: RaftGroupId) -> Option<u64> {
+        let (group, spec) = self.tiered(id)?;
+        let is_trusted = self.now.mono_ms < group.tiering.trusted_until_ms;
+        let recorded = is_trusted.then(|| group.recorded_offset(spec))?;
+
         let covered = group.log().checkpoints().iter().rfind(|c| c.next_offset <= recorded);
-        let cold_offset = covered.map_or(0, |c| c.next_offset);
-        self.propose_local_cut(id, LocalCut { removed_offset: 0, cold_offset });
+        Some(covered.map_or(0, |c| c.next_offset))
     }
 
     /// Returns a leader whose records may leave for the archive that the cluster owns.

@@ -48,8 +48,8 @@ impl Replica {
     }
 
     /// Uploads the records of a `damaged` segment again, which is `listed` or below that index.
-    /// Returns false if some of them are not local.
-    pub(crate) fn replace_damaged(&mut self, listed: &Segment, damaged: &Segment) -> bool {
+    /// Returns its offsets that are not local. It is replaced only if there are none.
+    pub(crate) fn replace_damaged(&mut self, listed: &Segment, damaged: &Segment) -> Range<u64> {
         let Extent { start, end, .. } = damaged.extent;
         self.tiering.trusted_until_ms = 0;
         if self
@@ -57,14 +57,14 @@ impl Replica {
             .is_some_and(|bound| bound <= start.max(self.machine().start_offset()))
         {
             self.replace_segments(end - 1);
-            return true;
+            return start..start;
         }
 
-        let is_local = damaged.level == 0 && start >= self.log().tail().local_start();
-        if is_local {
+        let cold = start..self.log().tail().local_start().clamp(start, end);
+        if cold.is_empty() {
             self.archive.patch = Some((*listed, start..end));
         }
-        is_local
+        cold
     }
 
     fn new_rewrite(&self) -> Option<Rewrite> {

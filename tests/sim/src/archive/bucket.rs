@@ -23,6 +23,8 @@ struct Contents {
     objects: BTreeMap<String, Bytes>,
     /// Objects that the brokers no longer find. The checks still read them.
     lost: BTreeSet<String>,
+    /// Damaged objects, which may be deleted although they are needed.
+    truncated: BTreeSet<String>,
 }
 
 /// The objects. Clones share them.
@@ -32,7 +34,7 @@ pub struct Bucket(Arc<Mutex<Contents>>);
 impl Bucket {
     /// The keys and sizes of the objects below a folder, except lost ones.
     pub fn list(&self, folder: &str) -> Vec<(String, u64)> {
-        let Contents { objects, lost } = &*self.0.lock();
+        let Contents { objects, lost, .. } = &*self.0.lock();
         let below = objects.range(folder.to_owned()..).take_while(|(k, _)| k.starts_with(folder));
         let found = below.filter(|(key, _)| !lost.contains(*key));
         found.map(|(key, object)| (key.clone(), object.len() as u64)).collect()
@@ -46,6 +48,14 @@ impl Bucket {
     /// Removes an object, so that it can be created again.
     pub fn remove(&self, key: &str) {
         self.0.lock().objects.remove(key);
+    }
+
+    /// Cuts off the last byte of an object.
+    pub fn truncate(&self, key: &str) {
+        let mut contents = self.0.lock();
+        let object = contents.objects.get_mut(key).expect("it exists");
+        object.truncate(object.len() - 1);
+        contents.truncated.insert(key.to_owned());
     }
 
     pub(super) fn is_lost(&self, key: &str) -> bool {
@@ -190,7 +200,10 @@ impl World {
     }
 
     fn delete_object(&mut self, key: &str) {
-        self.check_deletion(key);
+        let is_damaged = self.bucket().0.lock().truncated.remove(key);
+        if !is_damaged {
+            self.check_deletion(key);
+        }
         self.bucket().0.lock().objects.remove(key);
     }
 }

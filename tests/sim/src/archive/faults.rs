@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    /// A person deletes some segments whose records are on all disks, while the bucket is away.
+    /// A person deletes some segments and indexes whose records are on all disks, while the bucket is away.
     /// Returns their keys.
     pub fn delete_local_segments(&mut self) -> Vec<String> {
         self.cut_bucket(3_000);
@@ -118,7 +118,7 @@ impl World {
             let (listed, local) = (state.segments.segments(), state.segments.cold_offset());
             let all =
                 at_once(archive.expand(group, listed, state.cut.offset)).expect("it is whole");
-            let deleted = all.iter().filter(|at| at.level == 0 && at.extent.start >= local);
+            let deleted = all.iter().filter(|at| at.extent.start >= local);
             keys.extend(deleted.map(|segment| segment_key(group, segment.name)));
         }
 

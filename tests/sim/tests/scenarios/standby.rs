@@ -3,7 +3,7 @@
 use super::*;
 use weir_archive::archiver::{Promotion, Role, Settings, State};
 use weir_archive::format::SEGMENTS;
-use weir_sim::archive::{StandbyBucket, small_settings};
+use weir_sim::archive::{Bucket, StandbyBucket, small_settings};
 
 const FOREVER_MS: u64 = 1 << 40;
 
@@ -64,15 +64,24 @@ fn a_switch_loses_no_record_and_no_transaction_while_leaders_change() {
     }
 }
 
-#[test]
-fn a_switch_copies_again_what_the_standby_has_lost() {
+fn switch_after_damage(damage: impl Fn(&Bucket, &str)) {
     let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
     demote(&mut primary, &mut standby);
     standby.run_beside(&mut primary, 2_000, Faults::None);
 
-    standby.bucket().list(SEGMENTS).iter().for_each(|(key, _)| standby.bucket().remove(key));
+    standby.bucket().list(SEGMENTS).iter().for_each(|(key, _)| damage(&standby.bucket(), key));
     standby.promote(Promotion::Final, &primary);
     finish_switch(primary, standby);
+}
+
+#[test]
+fn a_switch_copies_again_what_the_standby_has_lost() {
+    switch_after_damage(Bucket::remove);
+}
+
+#[test]
+fn a_switch_replaces_the_truncated_copies_of_the_standby() {
+    switch_after_damage(Bucket::truncate);
 }
 
 #[test]

@@ -36,6 +36,8 @@ struct Log {
     written: u64,
     /// Bytes that each joining replica has.
     copied: u64,
+    /// Bytes that a new replica copies if the partition is archived.
+    unarchived: Option<u64>,
 }
 
 #[derive(Default)]
@@ -197,6 +199,7 @@ impl Cluster {
                     sample.written = log.copied;
                 } else if leader == Some(replica) {
                     sample.role = Role::Leader;
+                    sample.copy_bytes = log.unarchived;
                     sample.read = log.written;
                     sample.remaining_bytes = group.joining().next().map(|_| lacking);
                 }

@@ -44,6 +44,17 @@ fn a_copy_that_ends_between_two_reports_takes_its_space() {
 }
 
 #[test]
+fn a_drain_needs_no_space_for_archived_records() {
+    let mut cluster = tight("    ", 4, 0);
+    cluster.drain(BrokerId(4));
+    assert_eq!(cluster.plan(), 0);
+
+    cluster.logs.values_mut().for_each(|log| log.unarchived = Some(GIB / 8));
+    cluster.run(10);
+    assert!(!obstacles(&cluster).contains(&Some(MoveObstacle::NoTarget)));
+}
+
+#[test]
 fn a_drain_waits_for_space_in_its_zone() {
     let mut cluster = tight("abcabc", 2, 5);
     cluster.set_capacity(BrokerId(1), 3 * GIB);

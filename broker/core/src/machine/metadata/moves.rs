@@ -140,15 +140,16 @@ pub(crate) fn plan(
 fn undrained(situation: &Situation<'_>, group: &Assignment) -> Option<Vec<BrokerId>> {
     let may_stay = |source: &ReplicaRecord| {
         let mut all = group.replicas.iter().chain(&group.leaving);
-        situation.is_active(BrokerId(source.broker))
-            && !situation.outages.affects(source.broker)
+        !situation.outages.affects(source.broker)
             && all.all(|other| other.broker != source.broker || other.id == source.id)
     };
 
     let targets = group.joining().count();
     let is_drained = situation.uses_reports() && group.move_reason() == MoveReason::Drain;
     let is_reversible = targets > 0 && targets == group.sources().count();
-    (is_drained && is_reversible && group.sources().all(may_stay)).then(|| group.former_brokers())
+    let former = (is_drained && is_reversible).then(|| group.former_brokers())?;
+    let is_over = former.iter().all(|broker| situation.is_active(*broker));
+    (is_over && group.sources().all(may_stay)).then_some(former)
 }
 
 /// Returns true if a replica is assigned to a broker whose disk was lost.
@@ -170,7 +171,7 @@ struct Planner<'a> {
     brokers: Vec<Candidate>,
     /// Number of the moves that have found no free slot.
     queued: usize,
-    /// Size of a replica of the group that is being planned.
+    /// Size of a new replica of the group that is being planned.
     bytes: u64,
 }
 
@@ -202,7 +203,7 @@ impl Planner<'_> {
         let weight = self.situation.weight(self.usage, id);
         let bytes = if weight.is_light(self.situation.limits) { 0 } else { weight.bytes };
         self.room.rank(&mut self.brokers, bytes);
-        self.bytes = weight.bytes;
+        self.bytes = self.usage.copy_bytes(id);
         let mut members = self.completed(group, self.needs.wanted_replicas(self.meta, group));
         if group.is_settled() {
             members = members.or_else(|| self.without_overdue(group, bytes));
@@ -212,7 +213,7 @@ impl Planner<'_> {
         }
         let members = members.ok_or(MoveObstacle::NoTarget)?;
 
-        if !self.room.begin(&group.without_replica(&members), weight.bytes) {
+        if !self.room.begin(&group.without_replica(&members), self.bytes) {
             self.queued += 1;
             return Err(MoveObstacle::Queued);
         }

@@ -83,6 +83,7 @@ async fn a_broker_without_a_majority_ends_the_streams_of_its_consumers() {
     cluster.kill_all();
 }
 
+/// Drill: A broker with an empty disk does not join
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_with_an_empty_disk_joins_only_once_no_partition_needs_its_data() {
     let logs = tempfile::tempdir().unwrap();

@@ -163,7 +163,17 @@ async fn a_replica_that_cannot_catch_up_is_listed_as_being_added_and_is_not_in_s
     let mut trio = trio().await;
     trio.topic_with("t", 1, 1).await;
     let leader = trio.brokers[trio.leader("t", 0).await].broker;
-    trio.stop_broker(trio.brokers.iter().position(|b| b.broker != leader).unwrap()).await;
+
+    // A controller that first waits for reports would notice the stop, and choose no such broker.
+    eventually("all brokers have reported", async || {
+        let balance = trio.brokers[0].api().balance(&Default::default()).await;
+        balance.is_ok_and(|balance| balance.state == "active")
+    })
+    .await;
+    let is_spare =
+        |b: &weir_broker::Running| b.broker != leader && b.view.controller() != Some(b.broker);
+    trio.stop_broker(trio.brokers.iter().position(is_spare).unwrap()).await;
+
     let broker = trio.brokers.iter().find(|b| b.broker == leader).unwrap();
     let spec = weir_engine::model::TopicSpec { partitions: 1, replicas: 3, ..Default::default() };
     let change =

@@ -31,8 +31,9 @@ pub(super) type Sizes = BTreeMap<SegmentName, u64>;
 /// What the bucket lacks of a partition.
 struct Lack {
     error: ArchiveError,
-    /// End of the lost offsets that are on no disk here. Without such, all are being uploaded again.
-    cold_end: Option<u64>,
+    /// Arguments of the trim that gives up the lost records which are on no disk here. Without such,
+    /// all are being uploaded again.
+    trim: Option<String>,
     /// Monotonic time of the next check.
     due_ms: u64,
 }
@@ -59,11 +60,12 @@ impl Checks {
 
     /// Why the archive is not current, whatever its newest point says.
     pub(super) fn obstacle(&self) -> Option<Obstacle> {
-        let worst = self.damaged.values().chain(self.missing.values()).max_by_key(|at| at.cold_end);
+        let lacks = self.damaged.values().chain(self.missing.values());
+        let worst = lacks.min_by_key(|at| at.trim.is_none());
         Some(match worst {
-            Some(Lack { error, cold_end: Some(end), .. }) => Obstacle::Unsuitable(format!(
-                "{error}, and its leader lacks the records before offset {end}; put the object back, \
-                 or give them up with weir topic trim TOPIC --partition N --before {end}"
+            Some(Lack { error, trim: Some(trim), .. }) => Obstacle::Unsuitable(format!(
+                "{error}, and its leader lacks some of these records; put the object back, or give \
+                 up those and all earlier ones with weir topic trim {trim}"
             )),
             Some(Lack { error, .. }) => {
                 Obstacle::Other(format!("{error}; its records are being uploaded again"))
@@ -262,15 +264,22 @@ impl Archiver {
                 let cold = node.replace_damaged(group, entry, &segment)?;
                 Some(((!cold.is_empty()).then_some(cold.end), error))
             });
-            outcomes.max_by_key(|(cold_end, _)| *cold_end)
+            let (cold_end, error) = outcomes.max_by_key(|(cold_end, _)| *cold_end)?;
+
+            let meta = node.metadata();
+            let (topic, partition) =
+                (&meta.topic_of(group)?.name, meta.assignment(group)?.partition);
+            let trim =
+                cold_end.map(|end| format!("{topic} --partition {partition} --before {end}"));
+            Some((trim, error))
         };
         let worst = self.host.in_shard(self.host.shards().of(group), replace).await?;
 
-        Ok(worst.map(|(cold_end, error)| {
+        Ok(worst.map(|(trim, error)| {
             self.host.report(Event::Failed("find a segment", error.clone()));
-            let intervals = if cold_end.is_none() { 1 } else { LOST_INTERVALS };
+            let intervals = if trim.is_none() { 1 } else { LOST_INTERVALS };
             let due_ms = self.host.now_ms() + ROUND_MS.max(intervals * self.settings.interval_ms);
-            Lack { error, cold_end, due_ms }
+            Lack { error, trim, due_ms }
         }))
     }
 }

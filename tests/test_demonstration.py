@@ -9,6 +9,7 @@ from pathlib import Path
 SCRIPT = Path(__file__).parent.parent / "examples/run.sh"
 FAKE = """#!/bin/sh
 if [ "$1" = serve ]; then @SERVE@; fi
+if [ "$1" = publish ]; then cat > /dev/null; fi
 echo "$WEIR_SERVER ${WEIR_CONTEXT:-none}" >> "$(dirname "$0")/calls"
 echo default/stock
 """

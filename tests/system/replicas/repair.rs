@@ -4,6 +4,7 @@ use super::{files, numbered, payloads, read, readable, synced_by_all};
 use crate::cluster::{in_sync, launch, run, start, weir};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use weir_client::Client;
 use weir_client::producer::{Options, Producer};
 use weir_harness::{Builder, Cluster, eventually, programs};
 
@@ -63,6 +64,14 @@ async fn repaired(cluster: &Cluster, broker: usize, entries: u64) {
         if count >= entries as f64 { Ok(()) } else { Err(count) }
     })
     .await;
+}
+
+async fn term(client: &Client) -> u64 {
+    eventually("the leader answers", async || {
+        let partitions = client.describe(&["t".to_owned()]).await.unwrap_or_default();
+        partitions.first().map(|partition| partition.term)
+    })
+    .await
 }
 
 async fn each_replica_has_the_only_copy_of_a_record(bytes: usize, stop: fn(Cluster) -> Builder) {
@@ -140,8 +149,17 @@ async fn a_subscription_delivers_the_messages_before_a_batch_without_a_good_copy
     weir(&cluster, &["subscription", "create", "all", "--topic=t"]);
     weir(&cluster, &["subscription", "seek", "all", "--to=earliest"]);
 
+    let first_term = term(&client).await;
     let (_, out, error) =
         run(&cluster, &["consume", "--subscription=all", "--until-end", "-o", "raw"], "");
-    assert_eq!(out.lines().count(), 10, "{error}");
+    let number = |line: &str| line.split_once(' ').unwrap().0.parse::<u64>().unwrap();
+    let mut delivered = Vec::from_iter(out.lines().map(number));
+
+    // Leadership moves after a start, and a new leader delivers unacknowledged messages again.
+    if term(&client).await > first_term {
+        delivered.sort_unstable();
+        delivered.dedup();
+    }
+    assert_eq!(delivered, Vec::from_iter(0..10), "{error}");
     assert!(error.contains("the next batch begins at offset 11"), "{error}");
 }

@@ -29,6 +29,8 @@ LOGS = TARGET / "test-logs"
 DURATIONS = Path(os.environ.get("WEIR_CACHE", Path.home() / ".cache/weir")) / "stages.json"
 NEXTEST = "cargo nextest run --locked --workspace --status-level=pass"
 PROGRESS_SECONDS = 30
+# Ends a process of the lane `computing` that loops. The clock cannot tell, because the other lane may leave it no time.
+PROCESSOR_SECONDS_MAX = 2400
 # CI shows only the last 20 lines, and they must hold the summary.
 NAMED_FAILURES_MAX = 6
 SHOWN_LINES = 80
@@ -130,7 +132,7 @@ class Run:
     def start(stage: Stage) -> "Run":
         command = ["bash", "-euo", "pipefail", "-c", stage.script()]
         if stage.lane == "computing":
-            command = ["nice", "-n", "19", *command]
+            command = ["nice", "-n", "19", "prlimit", f"--cpu={PROCESSOR_SECONDS_MAX}", *command]
         bar = "always" if stage.lane == "first" else "never"
         variables = {
             "CARGO_TERM_PROGRESS_WHEN": bar,

@@ -52,6 +52,11 @@ class Lanes(unittest.TestCase):
         self.assertEqual(passed, {"s0", "s1"})
         self.assertIn("All stages passed", output)
 
+    def test_a_computation_is_ended_for_its_processor_time_and_not_for_waiting(self):
+        with mock.patch.object(stages, "PROCESSOR_SECONDS_MAX", 1):
+            _, passed = run(("computing", "while :; do :; done"), ("computing", "sleep 1.5"))
+        self.assertEqual(passed, {"s1"})
+
     def test_the_estimate_is_the_build_and_the_longest_lane(self):
         table = [Stage(name, "", lane, 120) for name, lane in zip("abcd", ["first", "waiting", "waiting", "computing"])]
         self.assertEqual(expected_minutes(table, {}), 6)

@@ -64,7 +64,7 @@ impl Http {
         let field = |name| text(&request, name);
         match &*field("do") {
             "hello" => {
-                let can = "once deadline delay release reject reason extend exclusive";
+                let can = "once deadline delay release reject reason extend exclusive close";
                 let can = Vec::from_iter(can.split(' '));
                 Ok(json!({"library": "hyper and tungstenite", "listener": "http", "can": can}))
             }

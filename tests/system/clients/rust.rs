@@ -33,7 +33,7 @@ impl Rust {
         let field = |name| text(&request, name);
         match &*field("do") {
             "hello" => {
-                let can = "once deadline delay release reject reason extend exclusive";
+                let can = "once deadline delay release reject reason extend exclusive close";
                 return Ok(
                     json!({"library": "weir-client", "can": Vec::from_iter(can.split(' '))}),
                 );

@@ -135,11 +135,17 @@ async fn fail_under_load(run: &Run<'_>, broker: usize, signal: Signal, consumers
     futures::join!(publish, fail, work);
 }
 
+/// Returns the lease for a scenario that closes a consumer with messages. On a busy machine, a
+/// shorter one can end while the scenario holds them.
+fn lease_until_close(run: &Run<'_>) -> Duration {
+    if can(run.hello, "close") { LONG } else { MEDIUM }
+}
+
 /// Returns a consumer that has acknowledged some messages for good, and holds others.
-async fn busy_consumer(run: &Run<'_>, mode: SubscriptionMode) -> String {
+async fn busy_consumer(run: &Run<'_>, mode: SubscriptionMode, lease: Duration) -> String {
     // Without keys, only one partition has an order, and is certain to get the messages.
     let partitions = if mode == Shared || can(run.hello, "key") { 3 } else { 1 };
-    run.declare(partitions, spec(mode, MEDIUM)).await;
+    run.declare(partitions, spec(mode, lease)).await;
     run.publish(24).await;
     let consumer = run.open(30).await.unwrap();
     run.work_off().await;
@@ -171,17 +177,17 @@ async fn leader_killed_while_publishing(run: &Run<'_>) {
 }
 
 async fn leader_killed_while_receiving(run: &Run<'_>) {
-    let consumer = busy_consumer(run, KeyShared).await;
+    let consumer = busy_consumer(run, KeyShared, MEDIUM).await;
     fail_under_load(run, run.leader().await, Signal::KILL, &[&consumer]).await;
 }
 
 async fn entry_broker_killed(run: &Run<'_>) {
-    let consumer = busy_consumer(run, Shared).await;
+    let consumer = busy_consumer(run, Shared, MEDIUM).await;
     fail_under_load(run, run.entry.get(), Signal::KILL, &[&consumer]).await;
 }
 
 async fn drain_of_the_entry_broker(run: &Run<'_>) {
-    let consumer = busy_consumer(run, KeyShared).await;
+    let consumer = busy_consumer(run, KeyShared, MEDIUM).await;
     fail_under_load(run, run.entry.get(), Signal::TERM, &[&consumer]).await;
 }
 
@@ -262,7 +268,7 @@ async fn extend(run: &Run<'_>) {
 }
 
 async fn exclusive_takeover(run: &Run<'_>) {
-    let first = busy_consumer(run, Exclusive).await;
+    let first = busy_consumer(run, Exclusive, lease_until_close(run)).await;
     if let Ok(second) = run.open(30).await {
         run.work(&[&first], 10).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
@@ -299,7 +305,7 @@ async fn shared_fairness(run: &Run<'_>) {
 
 /// New consumers must not overtake the messages that the first one holds.
 async fn key_shared_consumers_come_and_go(run: &Run<'_>) {
-    let first = busy_consumer(run, KeyShared).await;
+    let first = busy_consumer(run, KeyShared, lease_until_close(run)).await;
     let second = run.open(30).await.unwrap();
     run.publish(24).await;
     run.work_for(&[&second], 3 * IDLE).await;
@@ -352,6 +358,6 @@ async fn large_messages(run: &Run<'_>) {
 
 /// The consumer stops right after its last acknowledgement.
 async fn graceful_stop(run: &Run<'_>) {
-    run.close(&busy_consumer(run, Shared).await).await;
+    run.close(&busy_consumer(run, Shared, lease_until_close(run)).await).await;
     run.open(30).await.unwrap();
 }

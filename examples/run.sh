@@ -3,19 +3,21 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 weir="${WEIR_BIN_DIR:-target/debug}/weir"
-data=${WEIR_DATA:-$(mktemp -d)/weir}
+temporary=$(mktemp -d)
+data=${WEIR_DATA:-$temporary/weir}
 export WEIR_LOG=${WEIR_LOG:-warn}
 say() { printf '\n\033[1m%s\033[0m\n' "$*"; }
 
-printed=$(mktemp)
+printed=$temporary/printed
+: > "$printed"
 say "weir serve --manifests examples --data $data --console-allow-changes"
 "$weir" serve --manifests examples --data "$data" --console-allow-changes > >(tee "$printed") &
 server=$!
-trap 'kill $server 2>/dev/null || true; wait $server 2>/dev/null || true; rm -f "$printed"' EXIT
+trap 'kill $server 2>/dev/null || true; wait $server 2>/dev/null || true; rm -rf "$temporary"' EXIT
 
 # The commands acknowledge messages, so they must reach this broker, and not the user's cluster or another broker on the same port.
 unset "${!WEIR_@}"
-export WEIR_CONFIG=$printed.no-contexts
+export WEIR_CONFIG=$temporary/no-contexts
 until WEIR_SERVER=$(sed -n 's/^broker .*: clients \([^,]*\),.*/\1/p' "$printed" | grep .); do
   kill -0 $server 2>/dev/null || exit 1
   sleep 0.1

@@ -24,6 +24,7 @@ def calls(serve):
 
         own = {"WEIR_BIN_DIR": folder, "TMPDIR": folder, "WEIR_SERVER": "production.test:7420", "WEIR_CONTEXT": "production"}
         ended = subprocess.run([SCRIPT], env=os.environ | own, capture_output=True, timeout=60, check=False)
+        assert sorted(os.listdir(folder)) == ["calls", "weir"], "its temporary files are left"
         return ended.returncode, set(log.read_text().splitlines())
 
 

@@ -15,7 +15,9 @@ TEST := cargo test --locked --workspace
 NEXTEST := cargo nextest run --locked --workspace
 SHIPPED := weir weir-broker weir-operator
 EXAMPLES := $(basename $(notdir $(wildcard examples/stories/src/bin/*.rs))) driver-rust
-TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),$(CARGO_BUILD_TARGET_DIR),target))
+# Unlike `abspath`, this takes a path with spaces.
+absolute = $(shell realpath --canonicalize-missing --no-symlinks -- '$1')
+TARGET_DIR := $(call absolute,$(or $(CARGO_TARGET_DIR),$(CARGO_BUILD_TARGET_DIR),target))
 # This overrides Cargo's configuration, so that it builds into the folder from which the programs are started and shipped.
 override CARGO_TARGET_DIR := $(TARGET_DIR)
 export CARGO_TARGET_DIR
@@ -23,11 +25,14 @@ export QUICK_DIR := $(TARGET_DIR)/debug
 export SHIPPED_DIR := $(TARGET_DIR)/release
 # Folder in which tests and scripts find the programs.
 export WEIR_BIN_DIR ?= $(QUICK_DIR)
-override WEIR_BIN_DIR := $(abspath $(WEIR_BIN_DIR))
+override WEIR_BIN_DIR := $(call absolute,$(WEIR_BIN_DIR))
 # Without root, the tests that need it are reported as skipped.
 export NEXTEST_PROFILE ?= $(if $(filter 0,$(shell id -u)),default,unprivileged)
 override WEIR_CACHE := $(shell WEIR_CACHE='$(WEIR_CACHE)' ./.ci/cache-dir)
 export WEIR_CACHE
+ifneq ($(and $(word 2,$(CURDIR)$(TARGET_DIR)$(WEIR_CACHE)),$(filter-out help run,$(MAKECMDGOALS))),)
+$(error only `make run` works if the path of the clone, of CARGO_TARGET_DIR or of WEIR_CACHE has a space; use other folders)
+endif
 TOOLS := $(WEIR_CACHE)/tools
 export PATH := $(TOOLS)/bin:$(PATH)
 # No test may reach the developer's own cluster, or present its credentials.
@@ -44,7 +49,7 @@ help: ## list these commands
 run: override WEIR_BIN_DIR := $(QUICK_DIR)
 run: deps ## build weir without optimization, start an embedded broker, publish and consume
 	$(call room,3)
-	@[ -x $(WEIR_BIN_DIR)/weir ] || echo "compiling weir and its dependencies, the first time only: about 4 minutes on two cores"
+	@[ -x '$(WEIR_BIN_DIR)/weir' ] || echo "compiling weir and its dependencies, the first time only: about 4 minutes on two cores"
 	@./broker/store/rocksdb.sh quick > /dev/null
 	CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 cargo build --locked -p weir-cli --no-default-features --features broker
 	./examples/run.sh
@@ -264,7 +269,7 @@ if [ -n "$$missing" ]; then \
   else echo "please install these packages first:$$missing"; exit 1; fi; fi
 endef
 
-room = @./.ci/room $(TARGET_DIR) $1 "set CARGO_TARGET_DIR to a folder on another disk"
+room = @./.ci/room '$(TARGET_DIR)' $1 "set CARGO_TARGET_DIR to a folder on another disk"
 note_other_programs = [ '$(WEIR_BIN_DIR)' = '$(QUICK_DIR)' ] || echo "WEIR_BIN_DIR is set: the tests start the programs in $(WEIR_BIN_DIR)"
 
 deps:
@@ -278,7 +283,8 @@ deps-clients:
 e2e-needs: $(if $(KUBECONFIG),image-named,deps-e2e)
 
 image-named:
-	@: "$${WEIR_IMAGE:?set it to the image to test, NAME:TAG, as your nodes know it}"
+	@[ -n "$${WEIR_IMAGE:-}" ] || { echo "KUBECONFIG is set, so the tests would install Weir in that cluster. Unset it to use a local one," \
+	  "or set WEIR_IMAGE to the image to test, NAME:TAG, as its nodes know it."; exit 1; }
 
 deps-e2e: go
 	@[ "$$(id -u)" = 0 ] || { echo "a local Kubernetes needs root; or set KUBECONFIG and WEIR_IMAGE"; exit 1; }

@@ -616,6 +616,12 @@ async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, 
         Err(waiting) => return report_blocked_deletion(object, context, &waiting.message).await,
     };
 
+    match is_without_owner(object, context, &address).await {
+        Ok(true) => return Ok(Action::await_change()),
+        Ok(false) => {}
+        Err(error) => return report_blocked_deletion(object, context, &error.to_string()).await,
+    }
+
     let admitted = match locate(context, &namespace, object.cluster_ref()) {
         Ok(located) if object.deletion_policy() == DeletionPolicy::Delete => {
             order::admit(object, None, context, &located).await
@@ -630,6 +636,23 @@ async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, 
         Ok(()) => Ok(Action::await_change()),
         Err(error) => report_blocked_deletion(object, context, &error.to_string()).await,
     }
+}
+
+/// Returns true if the resource names a client's object, which it has not adopted. The brokers would
+/// delete such an object too. Access is withdrawn regardless, also from brokers without a snapshot.
+async fn is_without_owner<K: Declared>(
+    object: &K,
+    context: &Context,
+    address: &str,
+) -> Result<bool, BrokerError> {
+    if K::GIVES_ACCESS {
+        return Ok(false);
+    }
+
+    let snapshot = context.brokers.snapshot(address).await?;
+    let name = full_name(object);
+    let found = K::find(Lookup::new(&context.brokers, address, &snapshot, &name)).await?;
+    Ok(found.is_some_and(|found| found.owner_uid.is_empty()))
 }
 
 /// Writes into the status why the resource is not deleted yet, and fails, so that this is retried.

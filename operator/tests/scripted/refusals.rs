@@ -3,8 +3,12 @@
 
 use crate::api::Server;
 use crate::world::{CLUSTER, World, cluster_object, condition};
-use crate::{TOPIC, delete, reconcile, reconcile_cluster, topic_object, with_ready_cluster};
+use crate::{
+    SUBSCRIPTION, TOPIC, delete, reconcile, reconcile_cluster, subscription_object, topic_object,
+    with_ready_cluster,
+};
 use serde_json::{Value, json};
+use weir_proto::v1;
 
 const CLAIMS: &str = "/api/v1/namespaces/shop/persistentvolumeclaims";
 const CONFIG: &str = "/api/v1/namespaces/shop/configmaps/default-broker";
@@ -122,6 +126,35 @@ async fn a_second_resource_for_a_topic_gets_it_only_after_the_first_is_deleted()
     assert_eq!(owner_after(path).await.unwrap(), "second");
     delete(&server, path);
     assert_eq!(owner_after(path).await, None);
+}
+
+#[tokio::test]
+async fn the_deletion_of_a_refused_resource_keeps_the_object_of_a_client() {
+    let paths = [SUBSCRIPTION, TOPIC];
+    let server =
+        Server::with(&[(TOPIC, topic_object("Delete")), (SUBSCRIPTION, subscription_object())]);
+    server.change_spec(TOPIC, "retention", json!({"time": "50000d"}));
+    server.change_spec(SUBSCRIPTION, "ackDeadline", json!("50000d"));
+    let (scripted, context) = with_ready_cluster(&server).await;
+
+    let topic = v1::Topic { name: "shop/orders".into(), ..Default::default() };
+    scripted.state().topics.insert(topic.name.clone(), topic);
+    let mail = v1::Subscription { name: "shop/mail".into(), ..Default::default() };
+    scripted.state().subscriptions.insert(mail.name.clone(), mail);
+
+    for path in paths {
+        for _ in 0..2 {
+            reconcile(server.get(path).unwrap(), &context).await.unwrap();
+        }
+        assert_eq!(crate::outages::state(&server, path, "Stalled"), "True Invalid");
+
+        delete(&server, path);
+        reconcile(server.get(path).unwrap(), &context).await.unwrap();
+    }
+
+    assert_eq!(paths.map(|path| server.get(path)), [None, None]);
+    let state = scripted.state();
+    assert_eq!((state.topics.len(), state.subscriptions.len()), (1, 1));
 }
 
 #[tokio::test]

@@ -251,13 +251,15 @@ impl<'a> Lookup<'a> {
         self.read(|to| call(SecurityClient::new(to), request)).await
     }
 
-    /// Reads the object with any calls. Returns `None` if the brokers lack it, or its whole kind.
+    /// Reads the object with any calls. Returns `None` if the brokers lack it or its whole kind, or
+    /// refuse its name.
     pub async fn read<T, R: Future<Output = Result<tonic::Response<T>, tonic::Status>>>(
         self,
         call: impl FnOnce(Channel) -> R,
     ) -> Result<Option<T>, BrokerError> {
         match self.brokers.call_at(self.address, self.address, call).await {
             Err(error) if error.is_absence() => Ok(None),
+            Err(BrokerError::Refused { reason, .. }) if reason == "NAME" => Ok(None),
             found => found.map(Some),
         }
     }
@@ -617,7 +619,10 @@ async fn clean_up<K: Declared>(object: &K, context: &Context) -> Result<Action, 
     };
 
     match is_without_owner(object, context, &address).await {
-        Ok(true) => return Ok(Action::await_change()),
+        Ok(true) => {
+            tracing::info!(name = full_name(object), "kept an object that no resource has adopted");
+            return Ok(Action::await_change());
+        }
         Ok(false) => {}
         Err(error) => return report_blocked_deletion(object, context, &error.to_string()).await,
     }
@@ -649,6 +654,7 @@ async fn is_without_owner<K: Declared>(
         return Ok(false);
     }
 
+    context.brokers.forget(address);
     let snapshot = context.brokers.snapshot(address).await?;
     let name = full_name(object);
     let found = K::find(Lookup::new(&context.brokers, address, &snapshot, &name)).await?;

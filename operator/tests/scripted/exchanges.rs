@@ -1,14 +1,14 @@
 //! The service Exchanges of the brokers in memory, and the life cycle of an Exchange.
 
 use crate::api::Server;
-use crate::brokers::{Scripted, not_found};
+use crate::brokers::{Scripted, not_found, refusal};
 use crate::world::condition;
 use crate::{ADDRESS, TOPIC, context, delete, reconcile, topic_object, with_ready_cluster};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 use weir_harness::eventually;
 use weir_operator::brokers::Brokers;
 use weir_operator::context::Context;
@@ -18,6 +18,8 @@ use weir_proto::{levels, v1};
 
 pub(crate) const EXCHANGE: &str = "/apis/weir.dev/v1alpha1/namespaces/shop/exchanges/billing";
 const NAME: &str = "shop/billing";
+/// The resource definition admits it, and the brokers do not.
+const INVALID_NAME: &str = "a%41";
 
 /// What the service stores.
 #[derive(Default)]
@@ -57,6 +59,10 @@ impl v1::exchanges_server::Exchanges for Scripted {
     }
 
     async fn get_exchange(&self, request: Request<v1::GetExchangeRequest>) -> Reply<v1::Exchange> {
+        if request.get_ref().name == format!("shop/{INVALID_NAME}") {
+            return Err(refusal(Code::InvalidArgument, "NAME", "a letter is not escaped"));
+        }
+
         let found = self.state().exchanges.applied.get(&request.get_ref().name).cloned();
         let v1::ApplyExchangeRequest { name, spec, owner_uid, .. } = found.ok_or_else(not_found)?;
         Ok(Response::new(v1::Exchange { name, spec, owner_uid, ..Default::default() }))
@@ -194,6 +200,16 @@ async fn exchanges_and_the_topics_of_queues_wait_for_their_feature_level_and_can
         shop.brokers.state().feature_level = levels::QUEUES;
         assert_eq!(shop.settle(TOPIC).await.unwrap(), "Serving");
     }
+}
+
+#[tokio::test]
+async fn an_exchange_with_an_invalid_name_can_be_deleted() {
+    let shop = Shop::at_level(levels::QUEUES).await;
+    shop.server.change_spec(EXCHANGE, "exchangeName", json!(INVALID_NAME));
+    assert_eq!(shop.settle(EXCHANGE).await.unwrap(), "Invalid");
+
+    delete(&shop.server, EXCHANGE);
+    assert_eq!(shop.settle(EXCHANGE).await, None);
 }
 
 #[tokio::test]

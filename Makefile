@@ -61,10 +61,10 @@ check: test-needs ## lint and test what the changes since BASE (main) can affect
 	@RUNS=100 ./tests/stages.py check $(or $(BASE),main)
 
 system: deps test-room nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
-	$(NEXTEST) --test system $(ONLY)
+	$(NEXTEST) --test system $(ONLY:%='%')
 
-unit: go deps test-room nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
-	RUNS=$(RUNS) $(NEXTEST) --filterset 'not binary(system)' $(ONLY)
+unit: toolchains deps test-room nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
+	RUNS=$(RUNS) $(NEXTEST) --filterset 'not binary(system)' $(ONLY:%='%')
 
 e2e: e2e-needs programs ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
 	./e2e/run.sh

@@ -37,7 +37,7 @@ SEARCHING_TESTS = (
 
 
 def git(*arguments: str) -> list[str]:
-    return subprocess.check_output(["git", *arguments], cwd=ROOT, text=True).splitlines()
+    return subprocess.check_output(["git", "-c", "core.quotePath=false", *arguments], cwd=ROOT, text=True).splitlines()
 
 
 def changed_files(base: str) -> list[str]:

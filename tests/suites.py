@@ -33,6 +33,7 @@ TEST_CLUSTER = ("e2e/run.sh", "e2e/src", "e2e/cluster")
 VARIATIONS = (
     *("ONLY", "FILES", "SUITE", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST"),
     *("SEED", "MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
+    *("WEIR_SHARDS", "PROGRAM", "DRAIN_SECONDS"),
 )
 # These targets of the Makefile compile. They are made last, so that a missing tool is named first.
 COMPILING = ("rocksdb", "programs", "example-programs", "build")

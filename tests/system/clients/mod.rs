@@ -16,14 +16,20 @@ use self::adapter::{Adapter, text};
 use self::run::Run;
 use self::scenarios::{SCENARIOS, Scenario};
 use crate::cluster::launch;
-use futures::FutureExt as _;
+use futures::future::join_all;
+use futures::{FutureExt as _, StreamExt as _, stream};
 use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
 use weir_client::Client;
 use weir_harness::{Builder, Cluster, PATIENCE, free_ports, unmet};
+
+/// Scenarios that use the shared cluster at a time. More would cause elections on a slow machine.
+const SHARING_MAX: usize = 5;
 
 const ADAPTERS: [&str; 17] = [
     "rust",
@@ -135,27 +141,33 @@ async fn play(scenario: &Scenario, run: &Run<'_>) -> Outcome {
     }
 }
 
-/// Plays the selected scenarios at the same time. Returns the answer to `hello`, and the outcomes.
+/// Plays the selected scenarios, those with faults last. Returns the answer to `hello`, and the
+/// outcomes.
 async fn play_all(name: &str, adapter: Adapter) -> (Value, Vec<Outcome>) {
     let selected = selected_scenarios();
     assert!(!selected.is_empty(), "SCENARIOS selects no scenario");
     let hello = tokio::time::timeout(PATIENCE, adapter.call(json!({"do": "hello"})));
     let hello = hello.await.unwrap().unwrap();
-    let begin = |serve: Builder| std::thread::spawn(|| serve.start());
-    let own = selected.iter().map(|s| s.has_fault.then(|| begin(brokers_for(&hello, &[s]))));
-    let own: Vec<_> = own.collect();
-    let sharing: Vec<_> = selected.iter().copied().filter(|s| !s.has_fault).collect();
-    let shared = brokers_for(&hello, &sharing).start();
-    let own: Vec<_> = own.into_iter().map(|thread| thread.map(|t| t.join().unwrap())).collect();
+
     let begun = Instant::now();
-    let plays = selected.iter().zip(&own).map(async |(scenario, own)| {
-        let run = Run::new(own.as_ref().unwrap_or(&shared), &adapter, &hello, scenario.topic());
-        let outcome = play(scenario, &run).await;
+    let outcomes = RefCell::new(BTreeMap::new());
+    let play_on = async |cluster: &Cluster, scenario: &Scenario| {
+        let outcome = play(scenario, &Run::new(cluster, &adapter, &hello, scenario.topic())).await;
         println!("{name}, {}, {:.1?}: {outcome:?}", scenario.name, begun.elapsed());
-        outcome
-    });
-    let outcomes = futures::future::join_all(plays).await;
-    (hello, outcomes)
+        outcomes.borrow_mut().insert(scenario.name, outcome);
+    };
+
+    let (with_faults, sharing): (Vec<_>, Vec<_>) = selected.iter().partition(|s| s.has_fault);
+    let shared = brokers_for(&hello, &sharing).start();
+    stream::iter(sharing).for_each_concurrent(SHARING_MAX, |s| play_on(&shared, s)).await;
+
+    let begin = |serve: Builder| std::thread::spawn(|| serve.start());
+    let own = Vec::from_iter(with_faults.iter().map(|s| begin(brokers_for(&hello, &[s]))));
+    let own = Vec::from_iter(own.into_iter().map(|thread| thread.join().unwrap()));
+    join_all(own.iter().zip(with_faults).map(|(cluster, s)| play_on(cluster, s))).await;
+
+    let mut outcomes = outcomes.into_inner();
+    (hello, selected.iter().map(|s| outcomes.remove(s.name).unwrap()).collect())
 }
 
 fn adapter(name: &str) -> Adapter {

@@ -15,14 +15,14 @@ export CARGO_MANIFEST_DIR=$root/e2e
 suite=${SUITE:-kubernetes} threads=1
 [ "$suite" != cluster_remedies ] || threads=6 # its tests have their own StreamClusters, and mostly wait
 options=(--ignored --exact --nocapture "--test-threads=$threads")
-# The lanes run at once; more than two overload two cores. The groups of a lane, separated by commas, run in turn, each on a
-# cluster of its own. The first lane ends first, and the suites that need no nodes follow it.
-lanes=(a_cluster_from "local_,an_open_cluster")
+# Each group of tests has a cluster of its own. The groups run in turn: with two clusters on two slow cores, brokers miss their
+# heartbeats, and publishes time out. The suites that need no nodes run beside the first group, which begins without load.
+groups=(a_cluster_from local_ an_open_cluster)
 without_nodes=(chart helm monitoring dashboards schema)
 if [[ " ${without_nodes[*]} " = *" $suite "* ]]; then
-  lanes=()
+  groups=()
 elif [ -n "${SUITE:-}${ONLY:-}" ]; then
-  lanes=("${ONLY:-}") without_nodes=()
+  groups=("${ONLY:-}") without_nodes=()
 fi
 
 home=$(mktemp -d) tests=${WEIR_E2E_TESTS:-}
@@ -104,11 +104,10 @@ on_own_cluster() ( # FOLDER 'NAME…'
     KUBECONFIG=$1/kubeconfig KUBECACHEDIR=$1/kubectl-cache WEIR_E2E_HOME=$1 run_tests "$1/ns"
 )
 
-run_lane() { # FOLDER GROUP,…
-  local groups at failed=0
-  IFS=, read -ra groups <<< "$2,"
+run_groups() {
+  local at failed=0
   for at in "${!groups[@]}"; do
-    on_own_cluster "$1-$at" "${groups[at]}" &
+    on_own_cluster "$home/$at" "${groups[at]}" &
     wait $! || failed=1
   done
   return $failed
@@ -126,14 +125,14 @@ on_given_cluster() {
 
 on_local_clusters() {
   [ "$(id -u)" = 0 ] || { echo "bringing up a Kubernetes needs root; or set KUBECONFIG and WEIR_IMAGE"; exit 1; }
-  local cache started=() failed=0 names selected
+  local cache with_nodes failed=0 names selected
   cache=$("$root/.ci/cache-dir")/e2e
   export WEIR_E2E_BIN=$cache${KUBERNETES:+/with-$KUBERNETES} WEIR_IMAGE=weir:e2e
   export HELM=$WEIR_E2E_BIN/helm HELM4=$WEIR_E2E_BIN/helm4
   "$root/e2e/cluster/install.sh" "$cache" "$WEIR_E2E_BIN"
   compile
   read -ra names <<< "${ONLY:-}"
-  if [ ${#lanes[@]} = 0 ]; then
+  if [ ${#groups[@]} = 0 ]; then
     run_suite "$suite" "${names[@]}"
     return
   fi
@@ -147,13 +146,11 @@ on_local_clusters() {
   fi
   [ -z "${RELEASE:-}" ] || offer_release "$RELEASE"
   [ "$suite" != queues ] || offer_python
-  for at in "${!lanes[@]}"; do
-    (run_lane "$home/$at" "${lanes[at]}" 2>&1 | sed -u "/^test result/!s/^/[$at] /") &
-    started+=($!)
-  done
-  wait "${started[0]}" || failed=1
+
+  (run_groups 2>&1 | sed -u '/^test result/!s/^/[cluster] /') &
+  with_nodes=$!
   for name in "${without_nodes[@]}"; do run_suite "$name" || failed=1; done
-  for job in "${started[@]:1}"; do wait "$job" || failed=1; done
+  wait $with_nodes || failed=1
   [ $failed = 0 ]
 }
 

@@ -36,8 +36,12 @@ report_failure() {
 }
 
 end() {
-  local code=$?
-  xargs -r kill < "$home/clusters" 2>/dev/null || true
+  local code=$? clusters
+  touch "$home/ending"
+  clusters=$(< "$home/clusters")
+  xargs -r kill <<< "$clusters" 2>/dev/null || true
+  # They are no children of this shell, and need their files to remove their networks.
+  xargs -r -I{} tail --pid={} --sleep-interval=0.1 -f /dev/null <<< "$clusters"
   wait
   if [ $code = 0 ]; then rm -rf "$home"; else report_failure; fi
   exit $code
@@ -107,6 +111,7 @@ on_own_cluster() ( # FOLDER 'NAME…'
 run_groups() {
   local at failed=0
   for at in "${!groups[@]}"; do
+    [ ! -e "$home/ending" ] || return 1
     on_own_cluster "$home/$at" "${groups[at]}" &
     wait $! || failed=1
   done
@@ -138,6 +143,11 @@ on_local_clusters() {
   fi
 
   selected=$(tests_of "$suite" "${names[@]}")
+  if [ ${#groups[@]} != 1 ] && grep -vF "$(printf '%s\n' "${groups[@]}")" <<< "$selected"; then
+    echo "no group in e2e/run.sh has these tests"
+    exit 1
+  fi
+
   mkdir "$home/images"
   [ "${PRELOAD:-}" = no ] || "$root/packaging/oci.sh" $WEIR_IMAGE "$home/images/weir.tar"
   if [[ $selected = *feature_level* ]]; then

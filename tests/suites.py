@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 import tomllib
+from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
@@ -35,6 +36,8 @@ VARIATIONS = (
     *("SEED", "MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
     *("WEIR_SHARDS", "PROGRAM", "DRAIN_SECONDS"),
 )
+# With another value than a positive whole number, a suite could pass without doing anything.
+COUNTS = ("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS")
 # These targets of the Makefile compile. They are made last, so that a missing tool is named first.
 COMPILING = ("rocksdb", "programs", "example-programs", "build")
 
@@ -171,7 +174,14 @@ def passes(command: list[str], variables: dict[str, str]) -> bool:
         sys.exit("interrupted")
 
 
+def check_counts(variables: Mapping[str, str]) -> None:
+    for name in COUNTS:
+        if variables.get(name) and not re.fullmatch(r"[1-9][0-9]*", variables[name]):
+            sys.exit(f"{name} is '{variables[name]}'; use a whole number from 1 on")
+
+
 def run(suite: Suite) -> Result:
+    check_counts(os.environ)
     print(f"suite {suite.title()}: {suite.subject}", flush=True)
     commit = git("rev-parse", "--short", "HEAD")[0]
     packages = "MORE_PACKAGES=" + " ".join(suite.packages)

@@ -7,6 +7,7 @@ from suites import (
     Suite,
     affected_by,
     best_fitting,
+    check_counts,
     load,
     longest_waiting,
     runnable,
@@ -32,6 +33,11 @@ class Selection(unittest.TestCase):
 
     def test_a_suite_that_exceeds_the_time_gets_its_turn(self):
         self.assertEqual(selected([suite("long", 90), suite("short", 1)], 60), ["long"])
+
+    def test_a_count_that_would_run_nothing_is_refused(self):
+        check_counts({"ROUNDS": "10", "MINUTES": ""})
+        for rounds in "x", "0", "0.5":
+            self.assertRaisesRegex(SystemExit, "ROUNDS", check_counts, {"ROUNDS": rounds})
 
     def test_a_path_protects_only_its_own_files(self):
         self.assertTrue(suite("amqp", 1).protects("listeners/amqp/src/lib.rs"))

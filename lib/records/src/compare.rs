@@ -18,8 +18,6 @@ const TIMESTAMP_BYTES_MAX: usize = 10;
 const TRACE_CONTEXT_BYTES: usize = 512;
 /// Limit of that allowance in one batch.
 const TRACE_CONTEXTS_BYTES_MAX: usize = 1 << 20;
-/// Most trailing headers of a record that count as appended by interceptors.
-const APPENDED_HEADERS_MAX: usize = 32;
 /// Header with the data that an application passes along with a trace. An interceptor may write it
 /// again, with its members in another order.
 const BAGGAGE: &[u8] = b"baggage";
@@ -54,11 +52,19 @@ const TRACE_HEADERS: [&str; 18] = [
     "x_instana_",
 ];
 
+/// How the headers of a repeated record may differ from the stored ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeaderRule {
+    /// Not at all.
+    Equal,
+    /// As interceptors change them: by another trace context, and by further headers.
+    Intercepted,
+}
+
 /// Returns true if `sent` has the keys, values and headers of `stored` in the same order. It may
-/// have other timestamps, another trace context, and further headers with the same names. Returns
-/// false if a batch cannot be opened. Its memory is [`decompression_bytes_max`] of both, and
-/// short lists of headers.
-pub fn is_repetition(sent: &Bytes, stored: &Bytes) -> bool {
+/// have other timestamps. Returns false if a batch cannot be opened. Its memory is
+/// [`decompression_bytes_max`] of both, and short lists of headers.
+pub fn is_repetition(sent: &Bytes, stored: &Bytes, headers: HeaderRule) -> bool {
     let Ok((sent, count)) = open(sent, decompression_bytes_max(sent)) else { return false };
 
     // A small batch must not cause the decompression of a large one. The factor and the allowance
@@ -69,7 +75,7 @@ pub fn is_repetition(sent: &Bytes, stored: &Bytes) -> bool {
     let Ok((stored, stored_count)) = open(stored, bytes_max) else { return false };
 
     let pairs = records(&sent).zip(records(&stored)).take(count);
-    let repeated = pairs.take_while(|(sent, stored)| sent.repeats(stored));
+    let repeated = pairs.take_while(|(sent, stored)| sent.repeats(stored, headers));
     count == stored_count && repeated.count() == count
 }
 
@@ -87,28 +93,29 @@ fn records(records: &[u8]) -> impl Iterator<Item = EncodedRecord<'_>> {
 }
 
 impl EncodedRecord<'_> {
-    fn repeats(&self, stored: &Self) -> bool {
+    fn repeats(&self, stored: &Self, headers: HeaderRule) -> bool {
         self.fields.offset_delta == stored.fields.offset_delta
             && self.bytes(&self.fields.key) == stored.bytes(&stored.fields.key)
             && self.bytes(&self.fields.value) == stored.bytes(&stored.fields.value)
-            && self.repeats_headers(stored)
-            && self.repeats_baggage(stored)
+            && match headers {
+                HeaderRule::Equal => self.headers().eq(stored.headers()),
+                HeaderRule::Intercepted => {
+                    self.keeps_headers(stored) && self.repeats_baggage(stored)
+                }
+            }
     }
 
-    /// An interceptor has also run for the stored attempt, so it appends no header with a new name.
-    fn repeats_headers(&self, stored: &Self) -> bool {
-        let skipped = stored.compared_headers().count().saturating_sub(APPENDED_HEADERS_MAX);
-        let appended = stored.compared_headers().skip(skipped).map(|(name, _)| name);
-        let appended_names = Vec::from_iter(appended);
+    fn keeps_headers(&self, stored: &Self) -> bool {
+        let mut sent = self.compared_headers();
+        stored.compared_headers().all(|kept| sent.any(|header| header == kept))
+    }
 
-        let mut missing = stored.compared_headers().peekable();
-        let mut gained = self.compared_headers().filter(|sent| missing.next_if_eq(sent).is_none());
-        gained.all(|(name, _)| appended_names.contains(&name)) && missing.peek().is_none()
+    fn headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.fields.headers(self.records)
     }
 
     fn compared_headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
-        let headers = self.fields.headers(self.records);
-        headers.filter(|(name, _)| !is_trace_header(name) && !is_baggage(name))
+        self.headers().filter(|(name, _)| !is_trace_header(name) && !is_baggage(name))
     }
 
     /// The first members may have another order, and may be repeated.
@@ -119,7 +126,7 @@ impl EncodedRecord<'_> {
 
     /// Returns the members of all headers with baggage.
     fn baggage(&self) -> impl Iterator<Item = Member<'_>> {
-        let headers = self.fields.headers(self.records).filter(|(name, _)| is_baggage(name));
+        let headers = self.headers().filter(|(name, _)| is_baggage(name));
         let members = headers.flat_map(|(name, value)| {
             let is_separator = move |byte: &u8| name == BAGGAGE && *byte == b',';
             let members = value.into_iter().flat_map(move |value| value.split(is_separator));
@@ -160,6 +167,7 @@ fn is_trace_header(name: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use super::HeaderRule::{Equal, Intercepted};
     use super::*;
     use crate::Compression::{self, Gzip, Lz4, Snappy, Zstd};
     use crate::{Record, encode, of_encoded};
@@ -175,7 +183,7 @@ mod tests {
             let first = encode(&[dated(5), dated(6)], codec, None).unwrap();
             let is_same = |records: &[Record]| {
                 let other = encode(records, codec, None).unwrap();
-                [(&first, &other), (&other, &first)].map(|(a, b)| is_repetition(a, b))
+                [(&first, &other), (&other, &first)].map(|(a, b)| is_repetition(a, b, Intercepted))
             };
 
             assert_eq!(is_same(&[dated(1 << 40), dated(9)]), [true; 2], "{codec:?}");
@@ -192,6 +200,10 @@ mod tests {
 
     /// Compares two batches whose first records have these headers.
     fn repeats_with_headers(sent: &[(&str, &str)], stored: &[(&str, &str)]) -> bool {
+        repeats_by(Intercepted, sent, stored)
+    }
+
+    fn repeats_by(rule: HeaderRule, sent: &[(&str, &str)], stored: &[(&str, &str)]) -> bool {
         let verdicts = [Compression::None, Gzip, Snappy, Lz4, Zstd].map(|codec| {
             let [sent, stored] = [sent, stored].map(|headers| {
                 let headers = headers.iter().map(|(name, value)| {
@@ -200,7 +212,7 @@ mod tests {
                 let first = Record { headers: headers.collect(), ..dated(5) };
                 encode(&[first, dated(6)], codec, None).unwrap()
             });
-            is_repetition(&sent, &stored)
+            is_repetition(&sent, &stored, rule)
         });
 
         assert_eq!(verdicts, [verdicts[0]; 5], "the codec does not matter");
@@ -208,31 +220,25 @@ mod tests {
     }
 
     #[test]
-    fn a_repetition_may_gain_headers_with_the_same_names() {
+    fn a_repetition_may_gain_headers() {
         let (app, id) = (("app", "billing"), ("id", "7"));
         let long = "x".repeat(10_000);
 
         assert!(repeats_with_headers(&[id, app, app], &[id, app]));
         assert!(repeats_with_headers(&[app, app, id], &[app, id]));
         assert!(repeats_with_headers(&[id, ("id", &long)], &[id]));
+        assert!(repeats_with_headers(&[app, id], &[id]));
+        assert!(repeats_with_headers(&[app], &[]));
     }
 
     #[test]
-    fn a_record_with_a_header_of_a_new_name_is_no_repetition() {
+    fn the_strict_rule_allows_no_other_header() {
         let (id, status) = (("id", "7"), ("status", "cancelled"));
 
-        assert!(!repeats_with_headers(&[status], &[]));
-        assert!(!repeats_with_headers(&[id, status], &[id]));
-        assert!(!repeats_with_headers(&[status, id], &[id]));
-    }
-
-    #[test]
-    fn only_the_last_headers_count_as_appended() {
-        let (app, id) = (("app", "billing"), ("id", "7"));
-        let stored = [&[id][..], &[app; APPENDED_HEADERS_MAX]].concat();
-
-        assert!(repeats_with_headers(&[&stored[..], &[app]].concat(), &stored));
-        assert!(!repeats_with_headers(&[&stored[..], &[id]].concat(), &stored));
+        assert!(repeats_by(Equal, &[id, status], &[id, status]));
+        assert!(!repeats_by(Equal, &[id, status], &[id]));
+        assert!(!repeats_by(Equal, &[id, id], &[id]));
+        assert!(!repeats_by(Equal, &[("traceparent", "2")], &[("traceparent", "1")]));
     }
 
     #[test]
@@ -308,8 +314,8 @@ mod tests {
                 encode(&Vec::from_iter((0..5_000).map(record)), codec, None).unwrap()
             });
 
-            assert!(is_repetition(&at_once, &spread), "{codec:?}");
-            assert!(is_repetition(&spread, &at_once), "{codec:?}");
+            assert!(is_repetition(&at_once, &spread, Equal), "{codec:?}");
+            assert!(is_repetition(&spread, &at_once, Equal), "{codec:?}");
         }
     }
 
@@ -317,7 +323,7 @@ mod tests {
     fn a_malformed_batch_is_the_same_as_none() {
         for codec in [Compression::None, Gzip] {
             let batch = of_encoded(&[0; 7], codec, 1).unwrap();
-            assert!(!is_repetition(&batch, &batch), "{codec:?}");
+            assert!(!is_repetition(&batch, &batch, Intercepted), "{codec:?}");
         }
     }
 }

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use walk::Walker;
 
 pub use check::{Checked, check_records};
-pub use compare::is_repetition;
+pub use compare::{HeaderRule, is_repetition};
 pub use decompressed_size::DecompressedSize;
 pub use encoder::{
     Builder, batch_bytes_max, encode, encoded_bytes_max, of_encoded, with_max_timestamp, with_stamp,

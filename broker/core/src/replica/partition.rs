@@ -120,7 +120,10 @@ impl Replica {
         match self.batch_at(base_offset) {
             Some(first) if has_same_records(&first.data, &sent) => published,
             Some(_) => {
-                Reply::Mismatch(Box::new(Mismatch { sent, base_offset, append_time_ms, refusal }))
+                let follows_abort = proposed.follows_abort(id, epoch);
+                let mismatch =
+                    Mismatch { sent, base_offset, append_time_ms, follows_abort, refusal };
+                Reply::Mismatch(Box::new(mismatch))
             }
             None => Reply::Refused(Refusal::Overloaded),
         }

@@ -255,9 +255,14 @@ impl Unpacker {
     }
 
     /// Returns true if the records of `sent` repeat those of `stored`.
-    pub(crate) async fn is_repetition(&self, sent: Bytes, stored: Bytes) -> bool {
+    pub(crate) async fn is_repetition(
+        &self,
+        sent: Bytes,
+        stored: Bytes,
+        headers: records::HeaderRule,
+    ) -> bool {
         let bytes = [&sent, &stored].into_iter().map(records::decompression_bytes_max).sum();
-        let compare = move || records::is_repetition(&sent, &stored);
+        let compare = move || records::is_repetition(&sent, &stored, headers);
         self.in_memory_of_checks(bytes, compare).await
     }
 

@@ -7,6 +7,7 @@ pub mod message_ids;
 pub mod numbered;
 pub mod origins;
 pub mod producer;
+mod recent_aborts;
 pub mod transactions;
 pub mod visibility;
 

@@ -2,6 +2,7 @@
 //! messages that others have reserved. Only a step of a coordinator ends either of them.
 
 use super::cursor::{CursorUpdate, Cursors, OffsetRange};
+use super::recent_aborts::RecentAborts;
 use crate::batch::{BatchHeader, HEADER_BYTES, is_transactional};
 use crate::entry::{Control, EntryContext, EntryKind, Reservation};
 use crate::machine::channel::{Step, StepKind, Taken, TakenStep};
@@ -89,6 +90,7 @@ pub struct PartitionTransactions {
     /// Number of their ranges.
     open_ranges: usize,
     aborted: AbortedRanges,
+    recent_aborts: RecentAborts,
     /// By coordinator and attempt.
     reservations: BTreeMap<(u32, u64), Vec<Reservation>>,
     /// Number of the steps without a batch that were taken.
@@ -129,6 +131,12 @@ impl PartitionTransactions {
     /// Returns true if a producer may write transactional batches in an epoch.
     pub fn is_enlisted(&self, producer: u64, epoch: u16) -> bool {
         self.enlisted.get(&producer).is_some_and(|enlisted| enlisted.epoch == u32::from(epoch))
+    }
+
+    /// Returns true if a producer is known to have aborted in an epoch, and to have committed no
+    /// transaction here since.
+    pub(crate) fn follows_abort(&self, producer: u64, epoch: u16) -> bool {
+        self.recent_aborts.contains(producer, epoch.into())
     }
 
     /// Ids of the producers whose transactions have not ended here.
@@ -183,11 +191,16 @@ impl PartitionTransactions {
             StepKind::Append => {}
             StepKind::Join => self.enlisted.entry(step.key).or_default().epoch = step.epoch,
             StepKind::End => {
-                let ranges = self.enlisted.remove(&step.key).unwrap_or_default().ranges;
+                let Some(Enlisted { epoch, ranges }) = self.enlisted.remove(&step.key) else {
+                    return;
+                };
                 self.open_ranges -= ranges.len();
                 ranges.first().map(|first| self.open.remove(&first.start));
                 if !step.commits {
                     self.aborted.ranges.extend(ranges.iter().map(|range| (range.start, range.end)));
+                    self.recent_aborts.add(step.key, epoch);
+                } else {
+                    self.recent_aborts.remove(step.key);
                 }
             }
             StepKind::Release => {
@@ -236,6 +249,7 @@ impl PartitionTransactions {
             open_ranges: enlisted.values().map(|one| one.ranges.len()).sum(),
             enlisted,
             aborted: AbortedRanges { ranges, start },
+            recent_aborts: RecentAborts::default(),
             reservations: BTreeMap::new(),
             steps,
         };

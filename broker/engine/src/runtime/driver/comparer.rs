@@ -6,6 +6,7 @@ use crate::memory::{CallerKey, Pool};
 use crate::runtime::view::PartitionReader;
 use tokio::sync::Mutex;
 use weir_core::effects::{Mismatch, Refusal};
+use weir_records::HeaderRule;
 
 /// Compares the batches of one connection. It reads and decompresses one at a time, so that the
 /// checks of other publishers wait for no more than that. The others wait in the memory of their
@@ -29,7 +30,8 @@ impl Comparer {
         log: PartitionReader,
         mismatch: Mismatch,
     ) -> Result<(), Error> {
-        let Mismatch { sent, base_offset, refusal, .. } = mismatch;
+        let Mismatch { sent, base_offset, follows_abort, refusal, .. } = mismatch;
+        let headers = if follows_abort { HeaderRule::Equal } else { HeaderRule::Intercepted };
         let _turn = self.turn.lock().await;
 
         let mut read = log.uncommitted().read(base_offset, 0).await?.into_iter();
@@ -37,7 +39,7 @@ impl Comparer {
             read.find(|batch| batch.base_offset == base_offset).ok_or(Refusal::Overloaded)?;
         let _memory = self.memory.take_for(self.caller.clone(), sent.len() + stored.data.len())?;
 
-        match self.unpacker.is_repetition(sent, stored.data).await {
+        match self.unpacker.is_repetition(sent, stored.data, headers).await {
             true => Ok(()),
             false => Err(refusal.into()),
         }

@@ -338,28 +338,58 @@ async fn a_repeated_batch_may_have_other_timestamps_but_no_other_values() {
     broker.running.stop().await;
 }
 
+/// Sends a record whose headers have these names.
+async fn produce_headers(
+    producer: &mut Producer,
+    sequence: i32,
+    time_ms: i64,
+    names: &[&str],
+) -> Code {
+    let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence };
+    let header = |name: &&str| ((*name).to_owned(), Some("billing".into()));
+    let headers = names.iter().map(header).collect();
+    let record = Record { headers, timestamp_ms: time_ms, ..Default::default() };
+    let batch = weir_records::encode(&[record], Compression::None, Some(stamp)).unwrap();
+    producer.produce_once(&batch).await.error_code
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_repeated_batch_may_gain_headers_but_no_new_names_and_lose_none() {
+async fn a_repeated_batch_may_gain_headers_but_lose_none() {
     let broker = single().await;
     let mut reader = with_topic(&broker, 1).await;
     let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
     assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
 
-    let stamp = Stamp { id: producer.id, epoch: producer.epoch, sequence: 0 };
-    let mut produce = async |names: &[&str]| {
-        let header = |name: &&str| ((*name).to_owned(), Some("billing".into()));
-        let headers = names.iter().map(header).collect();
-        let record = Record { headers, timestamp_ms: 10, ..Default::default() };
-        let batch = weir_records::encode(&[record], Compression::None, Some(stamp)).unwrap();
-        producer.produce_once(&batch).await.error_code
-    };
+    let mut produce = async |names: &[&str]| produce_headers(&mut producer, 0, 10, names).await;
     assert_eq!(produce(&["app"]).await, Code::NONE);
     assert_eq!(produce(&[]).await, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
-    assert_eq!(produce(&["app", "status"]).await, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!(produce(&["app", "attempt"]).await, Code::NONE);
     assert_eq!(produce(&["app", "app"]).await, Code::NONE);
 
     assert_eq!(producer.end(true).await, Code::NONE);
     assert_eq!(reader.committed(0).await, [10]);
+    broker.running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_batch_of_an_aborted_transaction_stands_for_none_with_other_headers() {
+    let broker = single().await;
+    with_topic(&broker, 1).await;
+    let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
+    assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
+    assert_eq!(producer.end(false).await, Code::NONE);
+
+    assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
+    assert_eq!(produce_headers(&mut producer, 0, 10, &["status"]).await, Code::NONE);
+    let next = produce_headers(&mut producer, 0, 10, &["status", "status"]).await;
+    assert_eq!(next, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    assert_eq!(produce_headers(&mut producer, 0, 20, &["status"]).await, Code::NONE);
+    assert_eq!(producer.end(true).await, Code::NONE);
+
+    // After a commit, a repetition may gain headers again.
+    assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
+    assert_eq!(produce_headers(&mut producer, 1, 10, &["app"]).await, Code::NONE);
+    assert_eq!(produce_headers(&mut producer, 1, 10, &["app", "app"]).await, Code::NONE);
     broker.running.stop().await;
 }
 

@@ -244,7 +244,7 @@ impl Gateway {
                 end,
                 fetches: JoinSet::new(),
                 last_timeout: LastTimeout::default(),
-                isolation: Isolation::default(),
+                isolation: Isolation::of_stream(),
                 partitions,
             })
         })

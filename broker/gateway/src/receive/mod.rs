@@ -282,7 +282,9 @@ impl Shared {
         let (topic, partition) = source.at();
         let leader = || Some(self.caller.broker().partition_route(topic, partition)?.leader?.0);
         let mut unreachable_leader = None;
-        let mut isolation = Isolation::default();
+        let new_isolation =
+            || self.spec.queue.map_or(Isolation::of_stream(), |_| Isolation::of_queue());
+        let mut isolation = new_isolation();
         loop {
             let attach = async {
                 if let Some(first) = first.take() {
@@ -309,7 +311,7 @@ impl Shared {
             };
             let error = match attached {
                 Ok(attached) => {
-                    isolation = Isolation::default();
+                    isolation = new_isolation();
                     self.serve(&source, attached, &turns).await
                 }
                 Err(error) => error,
@@ -317,8 +319,8 @@ impl Shared {
             if self.out.is_closed() || !is_awaited(&error) {
                 return (key, error);
             }
-            // The clients of queues have no call to repeat at another broker.
-            if self.spec.queue.is_none()
+            // A passive consumer waits for nothing but its questions, which time out.
+            if self.spec.queue.is_none_or(|queue| !queue.standing.is_passive)
                 && let Err(error) = isolation.check(self.caller.broker(), [source.at()].into_iter())
             {
                 let _ = self.out.send(Err(error));

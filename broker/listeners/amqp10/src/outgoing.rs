@@ -9,10 +9,10 @@ use crate::outbox::{Feed, Outbox};
 use crate::terminus::Terminus;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use weir_engine::error::{Error, ErrorKind};
+use weir_engine::error::Error;
 use weir_engine::memory::budget::{Answers, Held};
 use weir_gateway::{Credit, ReceivedMessage, Settlement};
-use weir_queues::{Browser, Consumer, Leaving, Sink, is_deletion};
+use weir_queues::{Browser, Consumer, Leaving, Sink, is_deletion, needs_other_broker};
 
 /// The value of `snd-settle-mode` with which messages are settled as they are sent.
 const SETTLED: u8 = 1;
@@ -53,7 +53,7 @@ impl Sink for Outlet {
 
     fn fail(&mut self, error: Error) {
         let Self(outbox, feed) = self;
-        if error.kind == ErrorKind::Stopping {
+        if needs_other_broker(&error) {
             outbox.output.fail(error.into());
         } else if !feed.is_ending.load(Ordering::Acquire) {
             let is_deleted = is_deletion(&error);

@@ -31,6 +31,11 @@ pub fn is_deletion(error: &Error) -> bool {
     )
 }
 
+/// Returns true for an error after which a consumer's client should connect to another broker.
+pub fn needs_other_broker(error: &Error) -> bool {
+    matches!(error.kind, ErrorKind::Stopping | ErrorKind::NotReady)
+}
+
 /// Returns the name by which messages may call their publisher. `user` is the name that came with
 /// the credential. Beside a token or a certificate, it proves nothing.
 pub fn publisher_name(login: &Login, credential: Credential<'_>, user: Option<&str>) -> String {

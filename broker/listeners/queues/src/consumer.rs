@@ -1,7 +1,7 @@
 //! A consumer of a queue. A task passes its messages to a listener, and deletes a queue that is
 //! declared to end with its last consumer.
 
-use crate::client::is_deletion;
+use crate::client::{is_deletion, needs_other_broker};
 use crate::getter::{ConsumerSpec, Getter, attach};
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -32,7 +32,7 @@ pub enum Leaving {
     Released,
     /// Its connection is lost, so its unsettled deliveries count as failed.
     Lost,
-    /// The broker stops. Its client is expected at another one, so the queue remains.
+    /// The broker stops, or is cut off. Its client is expected at another one, so the queue remains.
     Stopping,
 }
 
@@ -172,8 +172,10 @@ async fn pass_on(
                 handover.complete();
             }
             Err(error) => {
+                let how =
+                    if needs_other_broker(&error) { Leaving::Stopping } else { Leaving::Asked };
                 sink.fail(error);
-                break Leaving::Asked;
+                break how;
             }
         }
     };

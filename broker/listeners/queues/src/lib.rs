@@ -30,7 +30,7 @@ pub use address::Address;
 pub use arguments::QueueArguments;
 pub use body::{Body, grown_for_message};
 pub use browser::Browser;
-pub use client::{QueueClient, is_deletion, publisher_name};
+pub use client::{QueueClient, is_deletion, needs_other_broker, publisher_name};
 pub use confirmations::{Confirmations, Report};
 pub use consumer::{Consumer, Leaving, Sink};
 pub use conversation::{

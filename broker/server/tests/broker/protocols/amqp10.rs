@@ -10,6 +10,7 @@ use weir_amqp10::codec::{
     Binary, Described, Encode, Frame, HEADER, Item, List, Scalar, Symbol, Timestamp, codes,
     write_frame, write_map,
 };
+use weir_broker::Running;
 use weir_records::Record;
 
 /// The headers that are properties, with their positions in that section.
@@ -30,7 +31,7 @@ const WINDOW: u32 = 10_000;
 struct Client(Socket);
 
 impl Client {
-    async fn connect(to: &Fixture) -> Self {
+    async fn connect(to: &Running) -> Self {
         let mut client = Self(Socket::connect(to, "amqp").await);
         client.0.send(&HEADER).await;
         assert_eq!(client.0.take(HEADER.len()).await, HEADER);
@@ -136,7 +137,7 @@ fn terminus(code: u64, queue: &str) -> Vec<u8> {
 }
 
 pub(super) async fn publish(to: &Fixture, Sent { topic, record, .. }: Sent) {
-    let mut client = Client::connect(to).await;
+    let mut client = Client::connect(&to.broker.running).await;
     let target = terminus(codes::TARGET, topic);
     let attach: [&dyn Encode; 10] =
         [&"link", &0_u32, &false, &(), &(), &(), &target, &(), &(), &0_u32];
@@ -191,14 +192,21 @@ fn of_sections(mut bytes: &[u8]) -> Record {
     record
 }
 
-/// A delivery has no offset, so this counts them. They are settled as they are sent.
-pub(super) async fn read(from: &Fixture, count: usize) -> Seen {
-    let source = terminus(codes::SOURCE, from.subscribe("amqp10", None).await);
-    let mut client = Client::connect(from).await;
+/// Returns the connection of a consumer that is attached to a queue.
+pub(super) async fn attach(to: &Running, queue: &str) -> Socket {
+    let source = terminus(codes::SOURCE, queue);
+    let mut client = Client::connect(to).await;
     client.send(codes::ATTACH, &[&"link", &0_u32, &true, &1_u8, &(), &source], &[]).await;
     client.expect(codes::ATTACH).await;
     let flow: [&dyn Encode; 7] = [&0_u32, &WINDOW, &0_u32, &WINDOW, &0_u32, &0_u32, &WINDOW];
     client.send(codes::FLOW, &flow, &[]).await;
+    client.0
+}
+
+/// A delivery has no offset, so this counts them. They are settled as they are sent.
+pub(super) async fn read(from: &Fixture, count: usize) -> Seen {
+    let queue = from.subscribe("amqp10", None).await;
+    let mut client = Client(attach(&from.broker.running, queue).await);
     let mut all = Seen::new();
     for at in 0..count as u64 {
         let transfer = client.expect(codes::TRANSFER).await;

@@ -2,6 +2,7 @@
 //! out. A new protocol adds its rows to `ways_in::ALL` and `ways_out::ALL`.
 
 mod amqp10;
+mod isolation;
 mod metrics;
 mod socket;
 mod stomp;
@@ -119,6 +120,26 @@ enum Route {
     DeadLetter,
 }
 
+fn all_protocols() -> Settings {
+    let mut settings = with_amqp(with_kafka(with_http(Settings::open())));
+    for (name, protocol, topic) in [
+        ("stomp", Protocol::Stomp, None),
+        ("zmtp-t", Protocol::Zmtp, Some("t")),
+        ("zmtp-failing", Protocol::Zmtp, Some("failing")),
+    ] {
+        settings.listeners.push(Listener {
+            name: name.into(),
+            protocol,
+            topic: topic.map(str::to_owned),
+            apis: Vec::new(),
+            port: Some(0),
+            ..settings.listeners[0].clone()
+        });
+    }
+    settings.listeners[0].apis = Api::ALL.into();
+    settings
+}
+
 /// A broker with all protocols. Every route ends in topic `t`.
 struct Fixture {
     broker: Secured,
@@ -128,23 +149,7 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Self {
-        let mut settings = with_amqp(with_kafka(with_http(Settings::open())));
-        for (name, protocol, topic) in [
-            ("stomp", Protocol::Stomp, None),
-            ("zmtp-t", Protocol::Zmtp, Some("t")),
-            ("zmtp-failing", Protocol::Zmtp, Some("failing")),
-        ] {
-            settings.listeners.push(Listener {
-                name: name.into(),
-                protocol,
-                topic: topic.map(str::to_owned),
-                apis: Vec::new(),
-                port: Some(0),
-                ..settings.listeners[0].clone()
-            });
-        }
-        settings.listeners[0].apis = Api::ALL.into();
-        let broker = Secured::start(settings).await;
+        let broker = Secured::start(all_protocols()).await;
         let mut admin = AdminClient::new(broker.operator().await);
         for name in ["t", "failing"] {
             admin.apply_topic(topic(name, 1)).await.unwrap();

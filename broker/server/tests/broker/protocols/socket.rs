@@ -1,9 +1,9 @@
 //! The connection under the clients that use a listener's own codec.
 
-use super::Fixture;
 use crate::web::soon;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use weir_broker::Running;
 
 pub(super) struct Socket {
     stream: TcpStream,
@@ -13,8 +13,7 @@ pub(super) struct Socket {
 
 impl Socket {
     /// Connects to the listener with a name.
-    pub(super) async fn connect(to: &Fixture, listener: &str) -> Self {
-        let broker = &to.broker.running;
+    pub(super) async fn connect(broker: &Running, listener: &str) -> Self {
         let found = broker.report().listeners.into_iter().find(|l| l.name == listener).unwrap();
         let stream = TcpStream::connect((broker.client.ip(), found.port as u16)).await.unwrap();
         stream.set_nodelay(true).unwrap();
@@ -42,6 +41,12 @@ impl Socket {
     /// Returns when the broker has handled all that was sent, and has closed its side.
     pub(super) async fn close(mut self) {
         self.stream.shutdown().await.unwrap();
+        self.read_to_end().await;
+    }
+
+    /// Waits until the broker closes its side, and returns what was not taken.
+    pub(super) async fn read_to_end(mut self) -> Vec<u8> {
         soon(self.stream.read_to_end(&mut self.unread)).await.unwrap();
+        self.unread
     }
 }

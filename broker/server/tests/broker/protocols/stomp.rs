@@ -4,6 +4,7 @@ use super::socket::Socket;
 use super::ways_in::Sent;
 use super::ways_out::Seen;
 use super::{Fixture, header};
+use weir_broker::Running;
 use weir_records::Record;
 use weir_stomp::codec::{Decoder, Encoder, HEAD_BYTES_MAX, Head, Piece, Version};
 
@@ -23,7 +24,7 @@ struct Client {
 }
 
 impl Client {
-    async fn connect(to: &Fixture) -> Self {
+    async fn connect(to: &Running) -> Self {
         let socket = Socket::connect(to, "stomp").await;
         let mut client = Self { socket, decoder: Decoder::new(HEAD_BYTES_MAX) };
         client.send("CONNECT", &[("accept-version", "1.2"), ("host", "/")], None).await;
@@ -99,7 +100,7 @@ pub(super) async fn publish(to: &Fixture, Sent { topic, record, .. }: Sent) {
         headers.push((name, format!("{prefix}{}", text(value.as_deref().unwrap()))));
     }
     let headers = Vec::from_iter(headers.iter().map(|(name, value)| (*name, value.as_str())));
-    let mut client = Client::connect(to).await;
+    let mut client = Client::connect(&to.broker.running).await;
     client.send("SEND", &headers, record.value.as_deref()).await;
     client.expect("RECEIPT").await;
 }
@@ -127,10 +128,20 @@ fn of_frame((head, body): (Head, Vec<u8>)) -> Record {
     record
 }
 
+/// Returns the connection of a consumer that is attached to a queue.
+pub(super) async fn attach(to: &Running, queue: &str) -> Socket {
+    let destination = format!("/amq/queue/{queue}");
+    let mut client = Client::connect(to).await;
+    let headers = [("id", "1"), ("destination", destination.as_str()), ("receipt", "1")];
+    client.send("SUBSCRIBE", &headers, None).await;
+    client.expect("RECEIPT").await;
+    client.socket
+}
+
 /// A delivery has no offset, so this counts them.
 pub(super) async fn read(from: &Fixture, count: usize) -> Seen {
     let queue = format!("/amq/queue/{}", from.subscribe("stomp", None).await);
-    let mut client = Client::connect(from).await;
+    let mut client = Client::connect(&from.broker.running).await;
     client.send("SUBSCRIBE", &[("id", "1"), ("destination", queue.as_str())], None).await;
     let mut all = Seen::new();
     for at in 0..count as u64 {

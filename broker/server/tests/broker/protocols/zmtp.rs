@@ -4,6 +4,7 @@ use super::socket::Socket;
 use super::ways_in::Sent;
 use super::ways_out::Seen;
 use super::{Fixture, header};
+use weir_broker::Running;
 use weir_records::Record;
 use weir_zmtp::codec::{
     Decoder, GREETING_REST_BYTES, Piece, SIGNATURE, write_command, write_frame,
@@ -13,7 +14,7 @@ use weir_zmtp::codec::{
 const FRAME: &str = "weir-frame";
 
 /// Connects to the listener of a topic as a type of socket, with the mechanism NULL.
-async fn connect(to: &Fixture, topic: &str, kind: &[u8; 4]) -> Socket {
+pub(super) async fn connect(to: &Running, topic: &str, kind: &[u8; 4]) -> Socket {
     let mut socket = Socket::connect(to, &format!("zmtp-{topic}")).await;
     let greeting_bytes = SIGNATURE.len() + GREETING_REST_BYTES;
     let mut out = SIGNATURE.to_vec();
@@ -44,7 +45,7 @@ pub(super) async fn publish(to: &Fixture, Sent { topic, record, .. }: Sent) {
     let mut out = Vec::new();
     write_frame(&record.key.unwrap(), true, &mut out);
     write_frame(&record.value.unwrap(), false, &mut out);
-    let mut socket = connect(to, topic, b"PUSH").await;
+    let mut socket = connect(&to.broker.running, topic, b"PUSH").await;
     socket.send(&out).await;
     socket.close().await;
 }
@@ -52,7 +53,7 @@ pub(super) async fn publish(to: &Fixture, Sent { topic, record, .. }: Sent) {
 /// PULL consumes the subscription with the name of the topic. A message has no offset, so this
 /// counts them.
 pub(super) async fn read(from: &Fixture, count: usize) -> Seen {
-    let mut socket = connect(from, from.subscribe("t", None).await, b"PULL").await;
+    let mut socket = connect(&from.broker.running, from.subscribe("t", None).await, b"PULL").await;
     let (mut decoder, mut all) = (Decoder::default(), Seen::new());
     let (mut headers, mut frame) = (Vec::new(), Vec::new());
     while all.len() < count {

@@ -195,6 +195,17 @@ impl Answers {
         of_connection.min(free / ANSWER_SHARE).max(ANSWER_BYTES_MIN)
     }
 
+    /// Limit of one read ahead of consumers, in bytes. It is small once half of the pool is in use.
+    pub(crate) fn read_ahead_bytes_max(&self) -> usize {
+        let spare = self.pool.free().saturating_sub(self.pool.limit() / 2);
+        self.answer_bytes_max().min((spare / ANSWER_SHARE).max(ANSWER_BYTES_MIN))
+    }
+
+    /// Returns true if whatever can be read again must give way.
+    pub(crate) fn is_scarce(&self) -> bool {
+        self.pool.is_scarce()
+    }
+
     /// Reserves memory for an answer if it is free now. A connection without answers in flight can
     /// have one of any size.
     pub fn try_take(&self, bytes: usize) -> Option<Held> {

@@ -271,6 +271,9 @@ impl Dispatcher {
             if !has_demand && self.scope.engine.unpacker.is_scarce() {
                 self.ahead.release_permit();
             }
+            if !more {
+                self.ahead.give_way();
+            }
             let pause = self.rate_pause();
             let rest = if self.turns == [1, 1] { self.rest(&partition) } else { None };
             if let Some(rest) = rest {

@@ -159,6 +159,14 @@ impl ReadAhead {
         self.batches.clear();
     }
 
+    /// Drops all batches if others need their memory, unless a read or a decoding is under way.
+    pub(super) fn give_way(&mut self) {
+        let is_waiting = self.awaits_permit() || self.awaits_archive();
+        if !self.batches.is_empty() && !is_waiting && self.budget.is_scarce() {
+            self.clear();
+        }
+    }
+
     /// Returns true if others need the memory of batches that were not used for this time.
     pub(super) fn is_stalled(&self, so_long: Duration) -> bool {
         self.budget.is_stalled(so_long)
@@ -383,7 +391,7 @@ impl ReadAhead {
         bytes_max: usize,
         partition: &PartitionReader,
     ) -> Result<Option<u64>, Error> {
-        let most = self.budget.answer_bytes_max().min(bytes_max);
+        let most = self.budget.read_ahead_bytes_max().min(bytes_max);
         // retried with the next turn
         let Some(reserved) = self.budget.try_take(most) else { return Ok(None) };
         let batches = if partition.is_cold(offset) {

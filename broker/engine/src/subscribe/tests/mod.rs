@@ -5,6 +5,7 @@ mod filters;
 mod leases;
 mod limits;
 mod queues;
+mod read_ahead;
 mod simulation;
 mod waiting;
 

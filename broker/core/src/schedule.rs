@@ -1,86 +1,93 @@
-//! What is due when, of messages that lie in a log until then: the earliest of them in memory, the
-//! rest where it is. Pure.
+//! The order in which the messages of a log are published when they are due. The first ones are in
+//! memory, and the log is read again for the others. Pure.
 
 use std::collections::BTreeSet;
 
-/// The earliest messages of a log, by when they are due.
+/// A message of the log. Messages are published in the order of these fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Scheduled {
+    /// Delivery time, in ms since the epoch.
+    pub due_ms: u64,
+    /// Its offset before it was rewritten at the end of the log.
+    pub first_offset: u64,
+    /// Its present offset.
+    pub offset: u64,
+}
+
+/// The first messages of a log.
 #[derive(Debug)]
 pub struct Schedule {
-    /// (due, offset)
-    due: BTreeSet<(u64, u64)>,
+    held: BTreeSet<Scheduled>,
     max: usize,
-    /// of those due from here on, not all are in memory
-    beyond_ms: u64,
+    /// The first message that is left in the log.
+    beyond: Option<Scheduled>,
+    /// Earlier delivery times count as this one. Otherwise each portion of a burst would be
+    /// scattered over the whole log, and cost a reading of it.
+    overdue_ms: u64,
 }
 
 impl Schedule {
-    /// Holds at most `max`.
+    /// Holds at most `max` messages.
     pub fn new(max: usize) -> Self {
-        Self { due: BTreeSet::new(), max: max.max(1), beyond_ms: u64::MAX }
+        Self { held: BTreeSet::new(), max: max.max(1), beyond: None, overdue_ms: 0 }
     }
 
-    /// Takes up a message that was read in the log; one that is due later than those that fit is
-    /// left there.
-    pub fn add(&mut self, due_ms: u64, offset: u64) {
-        if due_ms >= self.beyond_ms {
+    /// Adds a message that was read in the log, unless it follows those that fit.
+    pub fn add(&mut self, message: Scheduled) {
+        let message = self.ranked(message);
+        if self.beyond.is_some_and(|beyond| message >= beyond) {
             return;
         }
-        self.due.insert((due_ms, offset));
-        if self.due.len() > self.max
-            && let Some((latest, _)) = self.due.pop_last()
-        {
-            self.beyond_ms = latest;
-            // of one moment all or none: which of them were left out is not known any more
-            while self.due.last().is_some_and(|(due, _)| *due == latest) {
-                self.due.pop_last();
-            }
-            if self.due.is_empty() {
-                // more at one moment than fit: as many of them as do
-                self.beyond_ms = latest.saturating_add(1);
-                self.due.insert((latest, offset));
-            }
+
+        self.held.insert(message);
+        if self.held.len() > self.max {
+            self.beyond = self.held.pop_last();
         }
     }
 
-    /// Messages due by now, the earliest first; they are no longer held.
+    fn ranked(&self, message: Scheduled) -> Scheduled {
+        Scheduled { due_ms: message.due_ms.max(self.overdue_ms), ..message }
+    }
+
+    /// Removes the first messages that are due, and returns their offsets.
     pub fn take_due(&mut self, now_ms: u64, max: usize) -> Vec<u64> {
-        let mut out = Vec::new();
-        while out.len() < max
-            && let Some(&(due, offset)) = self.due.first().filter(|(due, _)| *due <= now_ms)
-        {
-            self.due.remove(&(due, offset));
-            out.push(offset);
+        let mut offsets = Vec::new();
+        while offsets.len() < max && self.next_due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
+            offsets.extend(self.held.pop_first().map(|message| message.offset));
         }
-        out
+        offsets
     }
 
-    /// When the next one held is due.
+    /// Time at which the first held message is due.
     pub fn next_due_ms(&self) -> Option<u64> {
-        self.due.first().map(|(due, _)| *due)
+        self.held.first().map(|message| message.due_ms)
     }
 
-    /// Forgets a message that is due at a known time.
-    pub fn forget(&mut self, due_ms: u64, offset: u64) {
-        self.due.remove(&(due_ms, offset));
+    /// Forgets a message.
+    pub fn forget(&mut self, message: Scheduled) {
+        self.held.remove(&self.ranked(message));
     }
 
-    /// Forgets a message; whether it was held.
+    /// Forgets the message at an offset. Returns true if it was held.
     pub fn remove(&mut self, offset: u64) -> bool {
-        let before = self.due.len();
-        self.due.retain(|(_, o)| *o != offset);
-        self.due.len() < before
+        let before = self.held.len();
+        self.held.retain(|message| message.offset != offset);
+        self.held.len() < before
     }
 
-    /// Whether all that was held is gone and more lies in the log: it is to be read again from the
-    /// position on.
-    pub fn is_exhausted(&self) -> bool {
-        self.due.is_empty() && self.beyond_ms < u64::MAX
+    /// Returns true if the log must be read again: all held messages are gone, or those that are
+    /// left in the log have become due too.
+    pub fn is_exhausted(&self, now_ms: u64) -> bool {
+        self.beyond.is_some_and(|Scheduled { due_ms, .. }| {
+            self.held.is_empty() || self.overdue_ms < due_ms && due_ms <= now_ms
+        })
     }
 
-    /// The log is read again from the position on.
-    pub fn begin_again(&mut self) {
-        self.due.clear();
-        self.beyond_ms = u64::MAX;
+    /// Must precede each further reading of the log.
+    pub fn begin_again(&mut self, now_ms: u64) {
+        let is_behind = self.beyond.take().is_some_and(|beyond| beyond.due_ms <= now_ms);
+        self.overdue_ms = if is_behind { now_ms } else { 0 };
+        self.held.clear();
     }
 }
 
@@ -89,44 +96,72 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
+    fn message(due_ms: u64, offset: u64) -> Scheduled {
+        Scheduled { due_ms, first_offset: offset, offset }
+    }
+
+    /// Returns the offsets that are taken in each ms, from a log that grows by `growth` in each.
+    fn portions(log: &[Scheduled], max: usize, take: usize, growth: usize) -> Vec<Vec<u64>> {
+        let (mut schedule, mut read) = (Schedule::new(max), 0);
+        let mut taken = BTreeSet::new();
+        let turn = |now_ms: u64| {
+            if schedule.is_exhausted(now_ms) {
+                schedule.begin_again(now_ms);
+                read = 0;
+            }
+            let end = log.len().min((now_ms as usize + 1) * growth);
+            let waiting = log[read..end].iter().filter(|at| !taken.contains(&at.offset));
+            waiting.for_each(|message| schedule.add(*message));
+            read = end;
+            assert!(schedule.held.len() <= max);
+
+            let portion = schedule.take_due(now_ms, take);
+            taken.extend(portion.iter().copied());
+            portion
+        };
+        (0..500).map(turn).collect()
+    }
+
     proptest! {
-        /// Beside a log in a vector: each message once, none before it is due, none left over, no
-        /// more in memory than allowed.
         #[test]
-        fn all_are_taken_once_when_they_are_due(
+        fn all_are_taken_once_when_they_are_due_and_none_overtakes_an_earlier_one(
             dues in proptest::collection::vec(0u64..60, 0..200), max in 1usize..30, take in 1usize..40
         ) {
-            let mut schedule = Schedule::new(max);
-            let mut taken: BTreeSet<u64> = BTreeSet::new();
-            let mut read = 0;
-            for now in 0..2_000u64 {
-                if schedule.is_exhausted() {
-                    schedule.begin_again();
-                    read = 0;
-                }
-                // the log grows as time passes
-                let end = dues.len().min(now as usize * 5);
-                for (offset, due) in dues.iter().enumerate().take(end).skip(read) {
-                    if !taken.contains(&(offset as u64)) {
-                        schedule.add(*due, offset as u64);
-                    }
-                }
-                read = end;
-                prop_assert!(schedule.due.len() <= max);
-                for offset in schedule.take_due(now, take) {
-                    prop_assert!(dues[offset as usize] <= now);
-                    prop_assert!(taken.insert(offset), "{offset} twice");
+            let log = Vec::from_iter(dues.iter().zip(0..).map(|(due_ms, at)| message(*due_ms, at)));
+            let mut waiting = BTreeSet::from_iter(0..log.len());
+            for (portion, now_ms) in portions(&log, max, take, 5).into_iter().zip(0..) {
+                for at in portion.into_iter().map(|offset| offset as usize) {
+                    prop_assert!(dues[at] <= now_ms);
+                    prop_assert!(waiting.remove(&at), "{at} twice");
+                    prop_assert!(waiting.range(..at).all(|earlier| dues[*earlier] > dues[at]));
                 }
             }
-            prop_assert_eq!(taken.len(), dues.len());
+            prop_assert!(waiting.is_empty());
         }
+    }
+
+    #[test]
+    fn a_burst_that_exceeds_the_memory_is_taken_in_the_order_of_the_log() {
+        let log = Vec::from_iter((0..1_000).map(|at| message(1 + at * 7 % 5, at)));
+        let portions = portions(&log, 100, 10, log.len());
+
+        let rest = portions[5..].concat();
+        assert!(rest.len() > 900, "{}", rest.len());
+        // Messages that were held before all were due come first.
+        assert!(rest[100..].is_sorted(), "{rest:?}");
+    }
+
+    #[test]
+    fn a_rewritten_message_keeps_its_place_among_those_of_its_time() {
+        let log = [message(5, 1), Scheduled { first_offset: 0, ..message(5, 2) }];
+        assert_eq!(portions(&log, 10, 10, 2).concat(), [2, 1]);
     }
 
     #[test]
     fn what_was_cancelled_is_not_taken() {
         let mut schedule = Schedule::new(10);
-        schedule.add(5, 1);
-        schedule.add(5, 2);
+        schedule.add(message(5, 1));
+        schedule.add(message(5, 2));
         assert!(schedule.remove(1) && !schedule.remove(1));
         assert_eq!((schedule.next_due_ms(), schedule.take_due(9, 10)), (Some(5), vec![2]));
     }

@@ -10,7 +10,7 @@ use weir_core::machine::metadata::plan;
 use weir_core::machine::metadata::state::{Broker, MetadataState, SubscriptionSpec, TopicSpec};
 use weir_core::machine::partition::cursor::{Cursor, OffsetRange};
 use weir_core::rate::Bucket;
-use weir_core::schedule::Schedule;
+use weir_core::schedule::{Schedule, Scheduled};
 
 /// Start of the node, ms since the epoch.
 const BEGIN_MS: u64 = 1_700_000_000_000;
@@ -124,7 +124,8 @@ fn schedule(times: &[u64]) {
     for (offset, due) in
         times.iter().flat_map(|t| [*t, t.wrapping_sub(1), t.wrapping_add(1), u64::MAX]).enumerate()
     {
-        schedule.add(due, offset as u64);
+        let offset = offset as u64;
+        schedule.add(Scheduled { due_ms: due, first_offset: offset, offset });
     }
     for now_ms in [0, BEGIN_MS, u64::MAX - 1, u64::MAX] {
         schedule.take_due(now_ms, 3);

@@ -32,7 +32,7 @@ use weir_core::hash::mix;
 use weir_core::ids::{RaftGroupId, SubscriptionId};
 use weir_core::machine::partition::cursor::{Cursor, CursorUpdate, OffsetRange, PublishIntent};
 use weir_core::node::Node;
-use weir_core::schedule::Schedule;
+use weir_core::schedule::{Schedule, Scheduled};
 use weir_records as records;
 use weir_security::{Action, Resource, Session};
 
@@ -46,7 +46,7 @@ const RENEW_CHECK_EVERY: Duration = Duration::from_secs(5);
 const RENEW_SCAN_MAX: usize = 1_000_000;
 /// Limit of rewritten messages whose first offsets are remembered.
 const RENEWED_MAX: usize = 1_000_000;
-/// Limit of messages whose times are in memory for one partition; each takes some 20 bytes.
+/// Limit of messages whose times are in memory for one partition; each takes some 40 bytes.
 const HELD_MAX: usize = 200_000;
 /// Limit of due messages that are taken from the schedule at one time.
 const TAKEN_MAX: usize = 10_000;
@@ -199,15 +199,16 @@ impl Scheduler {
             self.renew().await;
             return Ok(None);
         }
-        if self.schedule.is_exhausted() {
-            self.schedule.begin_again();
+        let now_ms = self.engine.view.now().log_ms;
+        if self.schedule.is_exhausted(now_ms) {
+            self.schedule.begin_again(now_ms);
             self.next = self.cursor.position();
         }
         self.read(log).await?;
         let now_ms = self.engine.view.now().log_ms;
         let offsets = self.schedule.take_due(now_ms, TAKEN_MAX).into();
         self.work = Work { offsets, ..Default::default() };
-        if !self.work.offsets.is_empty() || self.schedule.is_exhausted() {
+        if !self.work.offsets.is_empty() || self.schedule.is_exhausted(now_ms) {
             return Ok(None);
         }
         let until = |due_ms: u64| Duration::from_millis(due_ms.saturating_sub(now_ms));
@@ -245,7 +246,8 @@ impl Scheduler {
                             let taken =
                                 self.cursor.is_acked(offset) || self.refused.contains(&offset);
                             if offset >= start && !taken {
-                                self.schedule.add(due_ms, offset);
+                                let first_offset = first.unwrap_or(offset);
+                                self.schedule.add(Scheduled { due_ms, first_offset, offset });
                                 if let Some(first) = first {
                                     self.renewed.insert(first, offset);
                                 }

@@ -2,6 +2,7 @@
 //! acknowledged before the next one is read, so that another leader continues there. A scheduler
 //! holds no messages while their topic is not available.
 
+use super::message::Message;
 use super::portion::{Batch, Portion, pack};
 use super::{BATCH_MAX, READ_BYTES, Scheduler, TAKEN_MAX, Work};
 use crate::engine::Found;
@@ -14,6 +15,7 @@ use std::time::Duration;
 use weir_core::batch::own_producer;
 use weir_core::machine::partition::cursor::{OffsetRange, PublishIntent};
 use weir_core::machine::partition::producer::sequence_add;
+use weir_core::schedule::Scheduled;
 use weir_records::{self as records, Compression, Stamp};
 
 /// Limit of messages that one scheduler holds in memory, in bytes. A larger message is published
@@ -66,7 +68,8 @@ impl Scheduler {
             taken.filter(|(_, at)| !portion.contains(*at)).map(|(offset, _)| offset).collect();
         let messages = portion.into_messages().map(|mut message| {
             if self.work.renews {
-                self.schedule.forget(message.due_ms, message.offset);
+                let Message { due_ms, first_offset, offset, .. } = message;
+                self.schedule.forget(Scheduled { due_ms, first_offset, offset });
                 message.set_first_offset();
             }
             message

@@ -3,6 +3,15 @@
 use thiserror::Error;
 use weir_core::archive::segments::Extent;
 
+/// How Ceph, MinIO, other stores with the status 507, and file systems say that they have no space.
+const FULL_TEXTS: [&str; 5] = [
+    "QuotaExceeded",
+    "XMinioStorageFull",
+    "Insufficient Storage",
+    "No space left on device",
+    "Disk quota exceeded",
+];
+
 /// A failure to read or write the archive.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ArchiveError {
@@ -58,6 +67,11 @@ impl ArchiveError {
             *what = format!("{what} (offsets {} to {})", extent.start, extent.end - 1);
         }
         self
+    }
+
+    /// Returns true if the store has refused an object for lack of space.
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(self, Self::Bucket(text) if FULL_TEXTS.iter().any(|full| text.contains(full)))
     }
 
     /// Returns true if a retry cannot help, because an object is damaged or missing.

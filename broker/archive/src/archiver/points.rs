@@ -25,13 +25,13 @@ const RETRY_MS_MAX: u64 = 5_000;
 const SWITCH_MS_MAX: u64 = 500;
 
 /// What the controller knows before it asks the bucket.
-struct Office {
+pub(super) struct Office {
     term: u64,
-    meta: Arc<MetadataState>,
+    pub(super) meta: Arc<MetadataState>,
 }
 
 impl Office {
-    fn of(node: &Node) -> Option<Self> {
+    pub(super) fn of(node: &Node) -> Option<Self> {
         let replica = node.group(METADATA_GROUP).filter(|replica| replica.serves())?;
         Some(Self { term: replica.term(), meta: replica.machine().metadata()?.clone() })
     }
@@ -106,6 +106,7 @@ impl Archiver {
     fn leave_office(&self) {
         let mut shared = self.shared.lock();
         shared.newest = None;
+        shared.is_full = false;
         shared.status = None;
     }
 
@@ -150,6 +151,14 @@ impl Archiver {
         // After a failure, only the bucket knows which point is the newest.
         let mut shared = self.shared.lock();
         shared.newest = outcome.as_ref().ok().map(|(point, _)| point.clone());
+        shared.is_full = outcome.as_ref().is_err_and(ArchiveError::is_full);
+        if outcome
+            .as_ref()
+            .is_ok_and(|(at, _)| shared.wanted_horizon == Some((at.archive, at.horizon)))
+        {
+            shared.wanted_horizon = None;
+        }
+
         let Some(tracker) = &mut shared.status else { return };
         match outcome {
             Ok((point, obstacle)) => tracker.created(&point, obstacle),

@@ -1,9 +1,11 @@
 //! The only deletions: those of objects that no recoverable point needs. A point records the new
-//! horizon before anything is deleted, and nothing is judged by its age or by the present state.
+//! horizon before anything is deleted, unless the bucket has no space for it. Nothing is judged by
+//! its age or by the present state.
 
 use super::checks::Sizes;
 use super::messages::QuestionKind;
-use super::points::is_lost_history;
+use super::ownership::Newest;
+use super::points::{Office, is_lost_history};
 use super::{Archiver, Event, Role};
 use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_key};
 use crate::{Archive, ArchiveError};
@@ -11,6 +13,8 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use weir_core::archive::segments::SegmentName;
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
+use weir_core::node::Node;
+use weir_core::shards::FIRST_SHARD;
 
 /// Longest time between two sweeps. With a shorter history, it is that history.
 const SWEEP_MS_MAX: u64 = 86_400_000;
@@ -21,15 +25,22 @@ const REQUESTS_MAX: usize = 8;
 
 impl Archiver {
     pub(super) async fn sweep(&self) {
-        let (mut swept, mut has_failed) = (None, false);
+        let (mut swept, mut has_failed, mut freed) = (None, false, None);
         loop {
             self.host.sleep(self.settings.interval_ms).await;
+            if self.shared.lock().is_full {
+                if let Err(error) = self.make_space(&mut freed).await {
+                    self.host.report(Event::Failed("make space in the bucket", error));
+                }
+                self.host.sleep(self.sweep_ms() / RETRY_DIVISOR).await;
+                continue;
+            }
             let Some(newest) = self.shared.lock().newest.clone() else { continue };
 
             // What an earlier controller has left is deleted with the next horizon.
             let horizon = (newest.archive, newest.horizon);
             let outcome = if *swept.get_or_insert(horizon) == horizon {
-                self.choose_horizon(&newest).await
+                self.choose_horizon(&newest).await.map(drop)
             } else {
                 self.delete_before_horizon(&newest).await.inspect(|()| swept = Some(horizon))
             };
@@ -56,20 +67,52 @@ impl Archiver {
         self.settings.history_ms.min(SWEEP_MS_MAX)
     }
 
+    /// Sweeps a bucket that has no space for a point with a new horizon, as if it had one. `freed`
+    /// is the archive and the horizon of the last such sweep.
+    async fn make_space(&self, freed: &mut Option<(u64, u64)>) -> Result<(), ArchiveError> {
+        // The metadata must be older than the listing, as for a claim.
+        let ask = |node: &mut Node| Office::of(node).zip(node.confirmed_ms());
+        let Some((Office { meta, .. }, now_ms)) = self.host.in_shard(FIRST_SHARD, ask).await?
+        else {
+            return Ok(());
+        };
+        let newest = self.find_newest(&self.archive, &Newest::default()).await?;
+        let Some(last) = newest.point.as_deref().filter(|_| newest.is_own(&meta)) else {
+            return Ok(());
+        };
+        // The last claim has no point. A bucket that lacks further ones is an older copy.
+        let is_whole = meta.claim_to(last.archive).is_some_and(|claim| {
+            claim.url == self.settings.url && !claim.is_fenced && claim.number <= last.number + 1
+        });
+        if !is_whole {
+            return Ok(());
+        }
+
+        let losses = meta.losses.len() as u64;
+        let mut unwritten = Point { time_ms: now_ms, horizon_moved_ms: 0, losses, ..last.clone() };
+        unwritten.horizon = self.choose_horizon(&unwritten).await?.unwrap_or(last.horizon);
+        let horizon = Some((last.archive, unwritten.horizon));
+        if *freed != horizon {
+            self.delete_before_horizon(&unwritten).await?;
+            *freed = horizon;
+        }
+        Ok(())
+    }
+
     /// Finds the oldest point within the history, if a sweep is due. The newest exact point stays.
     /// Points of earlier generations may be no ancestors, so the horizon passes them all at once.
-    async fn choose_horizon(&self, newest: &Point) -> Result<(), ArchiveError> {
+    async fn choose_horizon(&self, newest: &Point) -> Result<Option<u64>, ArchiveError> {
         let is_due = newest.time_ms.saturating_sub(newest.horizon_moved_ms) >= self.sweep_ms();
         let exact = newest.newest_exact.filter(|exact| is_due && exact.number > newest.horizon);
         let first = newest.generations.last().copied().unwrap_or(0);
         let is_copy = self.shared.lock().status.as_ref().is_none_or(|at| at.role == Role::Standby);
         let Some(exact) = exact.filter(|exact| exact.number >= first && !is_copy) else {
-            return Ok(());
+            return Ok(None);
         };
 
         let oldest_ms = newest.time_ms.saturating_sub(self.settings.history_ms);
         if newest.horizon < first && self.archive.point(first).await?.time_ms >= oldest_ms {
-            return Ok(());
+            return Ok(None);
         }
 
         let mut numbers = self.archive.point_numbers().await?;
@@ -86,12 +129,12 @@ impl Archiver {
 
         let horizon = numbers.get(low).copied().unwrap_or(exact.number);
         self.shared.lock().wanted_horizon = Some((newest.archive, horizon));
-        Ok(())
+        Ok(Some(horizon))
     }
 
     /// Lets a new point record the horizon that was chosen.
     pub(super) fn move_horizon(&self, point: &mut Point) {
-        if let Some((archive, horizon)) = self.shared.lock().wanted_horizon.take()
+        if let Some((archive, horizon)) = self.shared.lock().wanted_horizon
             && archive == point.archive
             && horizon >= point.horizon
         {

@@ -21,6 +21,8 @@ pub(super) struct Audit {
     pub(super) needed_by: BTreeMap<String, u64>,
     /// The highest horizon of the points of other clusters.
     pub(super) copied_horizon: u64,
+    /// Whether the bucket has been full, so that points may be swept before one records that.
+    pub(super) was_full: bool,
     /// The newest record of each group, with the keys that it needs.
     pub(super) newest: BTreeMap<RaftGroupId, (GroupRecord, BTreeSet<String>)>,
     /// The batches of the segments that were checked, by key.
@@ -178,11 +180,23 @@ impl World {
 
 /// Deletions.
 impl World {
+    /// Returns true if no recovery may need a point.
+    fn is_expired(&mut self, number: u64) -> bool {
+        let now_ms = self.hosts.values().map(|host| host.time(self.now).log_ms).max().unwrap_or(0);
+        let archiving = self.archiving();
+        let Audit { points, was_full, .. } = &archiving.audit;
+
+        let is_old = |at: &Point| now_ms.saturating_sub(at.time_ms) > archiving.settings.history_ms;
+        number < archiving.audit.horizon()
+            || *was_full
+                && points.iter().any(|point| point.number == number && is_old(point))
+                && points.iter().any(|point| point.number > number && point.is_exact())
+    }
+
     /// Neither a recoverable point nor the present state may need the object.
     pub(super) fn check_deletion(&mut self, key: &str) {
-        let audit = &self.archiving().audit;
-        if let Some(point) = audit.needed_by.get(key) {
-            assert!(*point < audit.horizon(), "{key} is deleted, although point {point} needs it");
+        if let Some(&point) = self.archiving().audit.needed_by.get(key) {
+            assert!(self.is_expired(point), "{key} is deleted, although point {point} needs it");
         }
 
         let Some((group, name)) = segment_of(key) else {

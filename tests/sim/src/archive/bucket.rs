@@ -40,6 +40,11 @@ impl Bucket {
         found.map(|(key, object)| (key.clone(), object.len() as u64)).collect()
     }
 
+    /// The size of all objects, except lost ones.
+    pub fn bytes(&self) -> u64 {
+        self.list("").iter().map(|(_, bytes)| bytes).sum()
+    }
+
     /// Hides an object from the brokers.
     pub fn lose(&self, key: &str) {
         self.0.lock().lost.insert(key.to_owned());
@@ -78,6 +83,8 @@ pub(super) struct BucketWeather {
     pub(super) away_until: u64,
     /// Share of the requests with one of the other faults.
     pub(super) fault_percent: u64,
+    /// No object is created once the objects have this size in bytes.
+    pub(super) quota: Option<u64>,
 }
 
 /// The way from a broker to the bucket.
@@ -127,10 +134,13 @@ impl Objects for Connection {
         let key = key.to_owned();
         let object = Bytes::from(parts.concat());
         let source = self.source.clone();
-        self.request(move |world| match source {
-            Some(source) => *source.0.lock().objects.entry(key).or_insert(object.clone()) == object,
+        let created = self.request(move |world| match source {
+            Some(source) => {
+                Ok(*source.0.lock().objects.entry(key).or_insert(object.clone()) == object)
+            }
             None => world.create_object(key, object),
-        })
+        });
+        created.map(Result::flatten).boxed()
     }
 
     fn get<'a>(
@@ -165,7 +175,7 @@ impl World {
     /// Returns the time after which a request takes effect, if it does, and that of its response.
     /// The time of a failure counts from the request.
     fn bucket_delays(&mut self) -> (Option<u64>, Result<u64, u64>) {
-        let BucketWeather { away_until, fault_percent } = self.archiving().weather;
+        let BucketWeather { away_until, fault_percent, .. } = self.archiving().weather;
         let request_ms = self.dice.roll(TRANSIT_MS_MAX);
         let response_ms = self.dice.roll(TRANSIT_MS_MAX);
         if self.now < away_until {
@@ -186,17 +196,20 @@ impl World {
         (request_ms, response_ms)
     }
 
-    fn create_object(&mut self, key: String, object: Bytes) -> bool {
+    fn create_object(&mut self, key: String, object: Bytes) -> Result<bool, String> {
         self.count("request to create an object");
         let bucket = self.bucket();
         if let Some(existing) = bucket.get(&key, None) {
-            return existing == object;
+            return Ok(existing == object);
+        }
+        if self.archiving().weather.quota.is_some_and(|quota| bucket.bytes() >= quota) {
+            return Err("403 Forbidden: QuotaExceeded".to_owned());
         }
 
         self.note(&[object.len() as u64]);
         bucket.0.lock().objects.insert(key.clone(), object);
         self.check_creation(&key);
-        true
+        Ok(true)
     }
 
     fn delete_object(&mut self, key: &str) {

@@ -17,6 +17,15 @@ impl World {
         self.archiving().weather.away_until = self.now.saturating_add(ms);
     }
 
+    /// Gives the bucket a quota that it has just reached.
+    pub fn fill_bucket(&mut self) {
+        self.count("full bucket");
+        let quota = self.bucket().bytes();
+        let archiving = self.archiving();
+        archiving.weather.quota = Some(quota);
+        archiving.audit.was_full = true;
+    }
+
     /// Ends all faults of the bucket's requests.
     pub fn heal_bucket(&mut self) {
         self.archiving().weather = Default::default();

@@ -476,6 +476,34 @@ fn a_cluster_that_was_suspended_within_a_point_notices_that_its_number_was_swept
 }
 
 #[test]
+fn a_full_bucket_loses_the_points_that_leave_the_history_and_gets_new_ones() {
+    for seed in 1..=8 {
+        let mut world = tiered(World::new(seed, 3, 3));
+        world.run(6_000, Faults::None);
+        world.lull(FOREVER_MS);
+        world.run(1_500, Faults::None);
+        world.fill_bucket();
+        let before = world.archived_points().len();
+
+        world.run(6_000, Faults::None);
+        assert!(world.archive_failures().iter().any(|(_, why)| why.to_string().contains("Quota")));
+        assert!(world.archived_points().len() > before, "seed {seed}");
+        finish(&mut world);
+    }
+}
+
+#[test]
+fn a_clone_deletes_nothing_in_the_full_bucket_of_its_original() {
+    let (mut original, mut clone) = original_and_clone(1);
+    original.run(1_500, Faults::None);
+    let points = clone.bucket().list("points");
+
+    clone.fill_bucket();
+    clone.run(6_000, Faults::None);
+    assert_eq!(clone.bucket().list("points"), points);
+}
+
+#[test]
 fn an_emptied_bucket_is_filled_again() {
     let mut world = archived(1, 3);
     world.run(4_000, Faults::None);

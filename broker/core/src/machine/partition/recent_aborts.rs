@@ -1,30 +1,31 @@
 //! The producers whose last transaction in a partition was aborted. A batch of that transaction may
 //! still arrive, and be stored in the next one.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 
-/// Limit of the remembered producers. The one with the lowest id is forgotten first.
+/// Limit of the remembered producers. The oldest abort is forgotten first.
 const PRODUCERS_MAX: usize = 1_000;
 
-/// Epochs by producer ids. No checkpoint has them, so replicas may differ in them. They may only
+/// Ids and epochs of producers. No checkpoint has them, so replicas may differ in them. They may only
 /// make a leader stricter, and never decide what applying an entry does.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RecentAborts(BTreeMap<u64, u32>);
+pub(super) struct RecentAborts(VecDeque<(u64, u32)>);
 
 impl RecentAborts {
     pub(super) fn add(&mut self, producer: u64, epoch: u32) {
-        self.0.insert(producer, epoch);
+        self.remove(producer);
+        self.0.push_back((producer, epoch));
         if self.0.len() > PRODUCERS_MAX {
-            self.0.pop_first();
+            self.0.pop_front();
         }
     }
 
     pub(super) fn remove(&mut self, producer: u64) {
-        self.0.remove(&producer);
+        self.0.retain(|(id, _)| *id != producer);
     }
 
     pub(super) fn contains(&self, producer: u64, epoch: u32) -> bool {
-        self.0.get(&producer) == Some(&epoch)
+        self.0.contains(&(producer, epoch))
     }
 }
 
@@ -36,3 +37,18 @@ impl PartialEq for RecentAborts {
 }
 
 impl Eq for RecentAborts {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_abort_is_forgotten_whatever_its_id() {
+        let mut aborts = RecentAborts::default();
+        (1..=PRODUCERS_MAX as u64).for_each(|id| aborts.add(id, 3));
+        aborts.add(0, 3);
+
+        assert!(aborts.contains(0, 3) && aborts.contains(2, 3));
+        assert!(!aborts.contains(1, 3) && !aborts.contains(0, 4));
+    }
+}

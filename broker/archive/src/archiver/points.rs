@@ -107,6 +107,7 @@ impl Archiver {
         let mut shared = self.shared.lock();
         shared.newest = None;
         shared.is_full = false;
+        shared.wanted_horizon = None;
         shared.status = None;
     }
 

@@ -42,7 +42,7 @@ impl Archiver {
             let outcome = if *swept.get_or_insert(horizon) == horizon {
                 self.choose_horizon(&newest).await.map(drop)
             } else {
-                self.delete_before_horizon(&newest).await.inspect(|()| swept = Some(horizon))
+                self.delete_before_horizon(&newest, true).await.inspect(|()| swept = Some(horizon))
             };
 
             // One failure may be chance.
@@ -93,7 +93,7 @@ impl Archiver {
         unwritten.horizon = self.choose_horizon(&unwritten).await?.unwrap_or(last.horizon);
         let horizon = Some((last.archive, unwritten.horizon));
         if *freed != horizon {
-            self.delete_before_horizon(&unwritten).await?;
+            self.delete_before_horizon(&unwritten, false).await?;
             *freed = horizon;
         }
         Ok(())
@@ -137,6 +137,7 @@ impl Archiver {
         if let Some((archive, horizon)) = self.shared.lock().wanted_horizon
             && archive == point.archive
             && horizon >= point.horizon
+            && point.newest_exact.is_some_and(|exact| exact.number >= horizon)
         {
             point.horizon = horizon;
             point.horizon_moved_ms = point.time_ms;
@@ -145,7 +146,11 @@ impl Archiver {
 
     /// The points go first, so that none is left without its objects. They go in order, so
     /// that a point which exists proves that no later one is swept.
-    async fn delete_before_horizon(&self, newest: &Point) -> Result<(), ArchiveError> {
+    async fn delete_before_horizon(
+        &self,
+        newest: &Point,
+        is_recorded: bool,
+    ) -> Result<(), ArchiveError> {
         let mut points = self.archive.point_numbers().await?;
         let Some(horizon) = self.find_horizon(newest, &points).await? else { return Ok(()) };
 
@@ -153,6 +158,11 @@ impl Archiver {
         let mut deleted = 0;
         for number in points {
             deleted += self.delete(vec![point_key(number)]).await?;
+        }
+
+        // A promotion that knows no horizon may have continued one of those points meanwhile.
+        if !is_recorded && self.archive.point_numbers().await?.last() != Some(&newest.number) {
+            return Err(ArchiveError::Interrupted("the bucket has a new point".to_owned()));
         }
 
         // Each later point continues the horizon's pieces, or has bases of its own.

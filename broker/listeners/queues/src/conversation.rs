@@ -174,6 +174,7 @@ async fn run<C: Conversation>(
     let how = match &end {
         End::Asked => Leaving::Asked,
         End::Refused(why) if why.is_stop() => Leaving::Stopping,
+        End::Refused(why) if why.reason() == ErrorKind::NotReady.reason() => Leaving::Stopping,
         _ => Leaving::Lost,
     };
     C::close(session, how).await.close().await;

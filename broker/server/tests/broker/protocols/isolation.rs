@@ -28,7 +28,7 @@ async fn a_broker_without_a_majority_closes_the_connections_of_its_consumers() {
 
     let (amqp, amqp10, stomp, _) =
         tokio::join!(amqp.next(), amqp10.read_to_end(), stomp.read_to_end(), zmtp.read_to_end());
-    let closed = amqp.err().expect("no message was published");
+    let closed = amqp.expect_err("no message was published");
     assert!(closed.0 == 541 && closed.1.contains(CAUSE), "{closed:?}");
     for last_frames in [amqp10, stomp] {
         let text = String::from_utf8_lossy(&last_frames);

@@ -91,7 +91,13 @@ offer_python() { # pip reaches no registry from the cluster's network
 
 on_own_cluster() ( # FOLDER 'NAME…'
   read -ra names <<< "$2"
+  selected=$(tests_of "$suite" "${names[@]}")
   mkdir "$1"; cp -al "$home/images" "$1"
+  if [[ $selected = *feature_level* ]]; then
+    export WEIR_IMAGE_LOWER_LEVEL=weir:lower-level
+    "$root/e2e/lower-level.sh" "$1/images/weir.tar" $WEIR_IMAGE_LOWER_LEVEL "$1/images/lower-level.tar"
+  fi
+
   "$root/e2e/cluster/up.sh" "$WEIR_E2E_BIN" "$1" > "$1/up.log" 2>&1 &
   up=$!; echo $up >> "$home/clusters"
   trap 'kill $up 2>/dev/null; wait $up 2>/dev/null; sed -i "/^$up$/d" "$home/clusters"' EXIT
@@ -104,8 +110,7 @@ on_own_cluster() ( # FOLDER 'NAME…'
     sleep 0.2
   done
   echo "Kubernetes is up after $((SECONDS - begun)) s"
-  tests_of "$suite" "${names[@]}" |
-    KUBECONFIG=$1/kubeconfig KUBECACHEDIR=$1/kubectl-cache WEIR_E2E_HOME=$1 run_tests "$1/ns"
+  KUBECONFIG=$1/kubeconfig KUBECACHEDIR=$1/kubectl-cache WEIR_E2E_HOME=$1 run_tests "$1/ns" <<< "$selected"
 )
 
 run_groups() {
@@ -150,10 +155,6 @@ on_local_clusters() {
 
   mkdir "$home/images"
   [ "${PRELOAD:-}" = no ] || "$root/packaging/oci.sh" $WEIR_IMAGE "$home/images/weir.tar"
-  if [[ $selected = *feature_level* ]]; then
-    export WEIR_IMAGE_LOWER_LEVEL=weir:lower-level
-    "$root/e2e/lower-level.sh" "$home/images/weir.tar" $WEIR_IMAGE_LOWER_LEVEL "$home/images/lower-level.tar"
-  fi
   [ -z "${RELEASE:-}" ] || offer_release "$RELEASE"
   [ "$suite" != queues ] || offer_python
 

@@ -1,9 +1,21 @@
 """What the runners of stages and suites share."""
 
 import json
+import re
 import signal
+import sys
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
+
+# With another value than a positive whole number, a test could pass without doing anything.
+COUNTS = ("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS")
+
+
+def check_counts(variables: Mapping[str, str]) -> None:
+    for name in COUNTS:
+        if variables.get(name) and not re.fullmatch(r"[1-9][0-9]*", variables[name]):
+            sys.exit(f"{name} is '{variables[name]}'; use a whole number from 1 on")
 
 
 def interrupt_at_signals() -> None:

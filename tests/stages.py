@@ -22,7 +22,7 @@ from changes import (
     load_crates,
     reach_of,
 )
-from running import interrupt_at_signals, read_record
+from running import check_counts, interrupt_at_signals, read_record
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 LOGS = TARGET / "test-logs"
@@ -265,6 +265,10 @@ def main() -> None:
     verbs.add_parser("test")
     verbs.add_parser("check").add_argument("base")
     arguments = parser.parse_args()
+
+    check_counts(os.environ)
+    if os.environ.get("SEED"):
+        sys.exit("SEED would replace all simulated schedules by one; unset it, or run `make sim`")
 
     interrupt_at_signals()
     try:

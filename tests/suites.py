@@ -10,12 +10,11 @@ import subprocess
 import sys
 import time
 import tomllib
-from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from changes import ROOT, changed_files, git, is_below
-from running import interrupt_at_signals, read_record
+from running import check_counts, interrupt_at_signals, read_record
 
 RESULTS = Path(os.environ.get("WEIR_CACHE", Path.home() / ".cache/weir")) / "suites"
 PAGE = ROOT / "docs/internals/testing.md"
@@ -36,9 +35,7 @@ VARIATIONS = (
     *("SEED", "MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
     *("WEIR_SHARDS", "PROGRAM", "DRAIN_SECONDS"),
 )
-# With another value than a positive whole number, a suite could pass without doing anything.
-COUNTS = ("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS")
-# These targets of the Makefile compile. They are made last, so that a missing tool is named first.
+# These targets of the Makefile compile. The others install tools.
 COMPILING = ("rocksdb", "programs", "example-programs", "build")
 
 
@@ -174,20 +171,23 @@ def passes(command: list[str], variables: dict[str, str]) -> bool:
         sys.exit("interrupted")
 
 
-def check_counts(variables: Mapping[str, str]) -> None:
-    for name in COUNTS:
-        if variables.get(name) and not re.fullmatch(r"[1-9][0-9]*", variables[name]):
-            sys.exit(f"{name} is '{variables[name]}'; use a whole number from 1 on")
+def make(targets: list[str], packages: list[str]) -> bool:
+    command = ["make", "--no-print-directory", "deps", *targets, "MORE_PACKAGES=" + " ".join(packages)]
+    return passes(command, dict(os.environ))
+
+
+def install_tools(suites: list[Suite]) -> None:
+    """Names a missing tool of any suite before the first one compiles."""
+    targets = {target for suite in suites for target in suite.needs if target not in COMPILING}
+    packages = {package for suite in suites for package in suite.packages}
+    if suites and not make(sorted(targets), sorted(packages)):
+        sys.exit("no suite has run")
 
 
 def run(suite: Suite) -> Result:
-    check_counts(os.environ)
     print(f"suite {suite.title()}: {suite.subject}", flush=True)
-    commit = git("rev-parse", "--short", "HEAD")[0]
-    packages = "MORE_PACKAGES=" + " ".join(suite.packages)
-    needs = sorted(suite.needs, key=lambda target: target in COMPILING)
-    prepare = ["make", "--no-print-directory", "deps", *needs, packages]
-    is_prepared = passes(prepare, dict(os.environ))
+    commit = git("describe", "--always", "--exclude=*", "--dirty= with changes")[0]
+    is_prepared = make([target for target in suite.needs if target in COMPILING], [])
 
     variables = os.environ | suite.variables
     if suite.starts_cluster():
@@ -204,7 +204,7 @@ def run(suite: Suite) -> Result:
     result = Result(time.time(), (time.monotonic() - begun) / 60, passed, commit)
 
     has_other_release = "RELEASED=" in variables.get("MAKEFLAGS", "")  # the Makefile always exports one
-    if not has_other_programs and not has_other_release and not any(map(variables.get, VARIATIONS)):
+    if is_prepared and not has_other_programs and not has_other_release and not any(map(variables.get, VARIATIONS)):
         RESULTS.mkdir(parents=True, exist_ok=True)
         (RESULTS / f"{suite.name}.json").write_text(json.dumps(asdict(result)))
     return result
@@ -216,6 +216,8 @@ def run_all(suites: list[Suite], left_out: list[Suite] | None = None) -> None:
     notice = f"left out, wholly or in part, for lack of time: {omissions}\n" if omissions else ""
     print(notice, end="", flush=True)
 
+    check_counts(os.environ)
+    install_tools(suites)
     results = {suite.title(): run(suite) for suite in suites}
 
     for name, result in results.items():

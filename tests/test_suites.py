@@ -2,12 +2,12 @@
 
 import unittest
 
+from running import check_counts
 from suites import (
     Result,
     Suite,
     affected_by,
     best_fitting,
-    check_counts,
     load,
     longest_waiting,
     runnable,

@@ -48,7 +48,7 @@ help: ## list these commands
 # The shortest build: the `dev` profile, without jemalloc, line tables and incremental state.
 run: override WEIR_BIN_DIR := $(QUICK_DIR)
 run: deps ## build weir without optimization, start an embedded broker, publish and consume
-	$(call room,3)
+	$(call room,$(QUICK_DIR),3)
 	@[ -x '$(WEIR_BIN_DIR)/weir' ] || echo "compiling weir and its dependencies, the first time only: about 4 minutes on two cores"
 	@./broker/store/rocksdb.sh quick > /dev/null
 	CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 cargo build --locked -p weir-cli --no-default-features --features broker
@@ -75,7 +75,7 @@ programs: rocksdb ## build the quick programs, which the tests start, into targe
 
 # With the program whose instructions are counted.
 build: deps ## build the shipped programs, which are optimized, into target/release
-	$(call room,4)
+	$(call room,$(SHIPPED_DIR),4)
 	@./broker/store/rocksdb.sh optimized > /dev/null
 	cargo build --release --locked --workspace $(addprefix --bin ,$(SHIPPED) weir-bench-paths)
 
@@ -88,7 +88,7 @@ examples: programs example-programs ## run six examples of typical uses of a mes
 # What tests/stages.py needs before it starts, and its first two stages.
 TEST_GIB := 16
 test-room:
-	$(call room,$(TEST_GIB))
+	$(call room,$(QUICK_DIR),$(TEST_GIB))
 
 test-needs: toolchains test-room
 	@$(note_other_programs)
@@ -248,7 +248,7 @@ toolchains:
 
 # With SINCE=COMMIT, as `make check` sets it, the linters of other languages read only what has changed.
 lint: toolchains deps deps-clients ## check format and licences, and run the linters and type checkers of all languages
-	$(call room,4)
+	$(call room,$(QUICK_DIR),4)
 	@$(MAKE) --no-print-directory cargo-deny
 	@./.ci/tool ruff 0.17.8 $(TOOLS)
 	@./.ci/tool mypy 2.5.0 $(TOOLS) types-grpcio==1.85.0.20261028 types-protobuf==7.37.0.20261223
@@ -269,7 +269,7 @@ if [ -n "$$missing" ]; then \
   else echo "please install these packages first:$$missing"; exit 1; fi; fi
 endef
 
-room = @./.ci/room '$(TARGET_DIR)' $1 "set CARGO_TARGET_DIR to a folder on another disk"
+room = @./.ci/room '$1' $2 "set CARGO_TARGET_DIR to a folder on another disk"
 note_other_programs = [ '$(WEIR_BIN_DIR)' = '$(QUICK_DIR)' ] || echo "WEIR_BIN_DIR is set: the tests start the programs in $(WEIR_BIN_DIR)"
 
 deps:

@@ -306,7 +306,7 @@ pub struct Mismatch {
     /// Append time of the last applied entry, in ms since the epoch.
     pub append_time_ms: u64,
     /// Whether the stored batch may be a late one of an aborted transaction.
-    pub follows_abort: bool,
+    pub may_be_late: bool,
     /// The answer unless the records repeat the stored ones.
     pub refusal: Refusal,
 }

@@ -8,7 +8,7 @@ use crate::decompression_bytes_max;
 use crate::open::open;
 use crate::walk::{Fields, Walker};
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Most bytes by which another timestamp lengthens a record, with the field of its length.
@@ -27,6 +27,8 @@ const BAGGAGE_PREFIXES: [&[u8]; 2] = [b"ot-baggage-", b"uberctx-"];
 const SENTRY_MEMBERS: &[u8] = b"sentry-";
 /// Most different members of baggage that may change their order.
 const BAGGAGE_MEMBERS_MAX: usize = 180;
+/// Most headers that a record may gain under [`HeaderRule::Copies`].
+const COPIES_MAX: usize = 100;
 
 /// Headers of a trace context, which a tracing interceptor replaces with that of a new span. They
 /// are those of W3C, Zipkin, Jaeger, OpenTracing, Datadog, SkyWalking, X-Ray, Google Cloud,
@@ -52,18 +54,18 @@ const TRACE_HEADERS: [&str; 18] = [
     "x_instana_",
 ];
 
-/// How the headers of a repeated record may differ from the stored ones.
+/// The headers that a repeated record may gain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeaderRule {
-    /// Not at all.
-    Equal,
-    /// As interceptors change them: by another trace context, and by further headers.
-    Intercepted,
+    /// Only copies of its own, at its end. The stored record then says all that it says.
+    Copies,
+    /// Any headers.
+    Any,
 }
 
 /// Returns true if `sent` has the keys, values and headers of `stored` in the same order. It may
-/// have other timestamps. Returns false if a batch cannot be opened. Its memory is
-/// [`decompression_bytes_max`] of both, and short lists of headers.
+/// have other timestamps and trace contexts. Returns false if a batch cannot be opened. Its memory
+/// is [`decompression_bytes_max`] of both, and short lists of headers.
 pub fn is_repetition(sent: &Bytes, stored: &Bytes, headers: HeaderRule) -> bool {
     let Ok((sent, count)) = open(sent, decompression_bytes_max(sent)) else { return false };
 
@@ -97,12 +99,26 @@ impl EncodedRecord<'_> {
         self.fields.offset_delta == stored.fields.offset_delta
             && self.bytes(&self.fields.key) == stored.bytes(&stored.fields.key)
             && self.bytes(&self.fields.value) == stored.bytes(&stored.fields.value)
+            && self.repeats_baggage(stored)
             && match headers {
-                HeaderRule::Equal => self.headers().eq(stored.headers()),
-                HeaderRule::Intercepted => {
-                    self.keeps_headers(stored) && self.repeats_baggage(stored)
-                }
+                HeaderRule::Copies => self.gains_only_copies(stored),
+                HeaderRule::Any => self.keeps_headers(stored),
             }
+    }
+
+    /// Readers take the last header of a name, so only that one may be copied.
+    fn gains_only_copies(&self, stored: &Self) -> bool {
+        let mut sent = self.compared_headers();
+        if !stored.compared_headers().all(|kept| sent.next() == Some(kept)) {
+            return false;
+        }
+
+        let gained = Vec::from_iter(sent.by_ref().take(COPIES_MAX));
+        let names = BTreeSet::from_iter(gained.iter().map(|(name, _)| *name));
+        let mut last = BTreeMap::new();
+        last.extend(stored.headers().filter(|(name, _)| names.contains(name)));
+
+        sent.next().is_none() && gained.iter().all(|(name, value)| last.get(name) == Some(value))
     }
 
     fn keeps_headers(&self, stored: &Self) -> bool {
@@ -167,7 +183,7 @@ fn is_trace_header(name: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::HeaderRule::{Equal, Intercepted};
+    use super::HeaderRule::{Any, Copies};
     use super::*;
     use crate::Compression::{self, Gzip, Lz4, Snappy, Zstd};
     use crate::{Record, encode, of_encoded};
@@ -183,7 +199,7 @@ mod tests {
             let first = encode(&[dated(5), dated(6)], codec, None).unwrap();
             let is_same = |records: &[Record]| {
                 let other = encode(records, codec, None).unwrap();
-                [(&first, &other), (&other, &first)].map(|(a, b)| is_repetition(a, b, Intercepted))
+                [(&first, &other), (&other, &first)].map(|(a, b)| is_repetition(a, b, Any))
             };
 
             assert_eq!(is_same(&[dated(1 << 40), dated(9)]), [true; 2], "{codec:?}");
@@ -200,7 +216,7 @@ mod tests {
 
     /// Compares two batches whose first records have these headers.
     fn repeats_with_headers(sent: &[(&str, &str)], stored: &[(&str, &str)]) -> bool {
-        repeats_by(Intercepted, sent, stored)
+        repeats_by(Any, sent, stored)
     }
 
     fn repeats_by(rule: HeaderRule, sent: &[(&str, &str)], stored: &[(&str, &str)]) -> bool {
@@ -232,13 +248,20 @@ mod tests {
     }
 
     #[test]
-    fn the_strict_rule_allows_no_other_header() {
-        let (id, status) = (("id", "7"), ("status", "cancelled"));
+    fn the_strict_rule_allows_only_copies_of_the_last_header_of_a_name() {
+        let (id, paid, cancelled) = (("id", "7"), ("status", "paid"), ("status", "cancelled"));
 
-        assert!(repeats_by(Equal, &[id, status], &[id, status]));
-        assert!(!repeats_by(Equal, &[id, status], &[id]));
-        assert!(!repeats_by(Equal, &[id, id], &[id]));
-        assert!(!repeats_by(Equal, &[("traceparent", "2")], &[("traceparent", "1")]));
+        assert!(repeats_by(Copies, &[id, paid], &[id, paid]));
+        assert!(repeats_by(Copies, &[id, paid, id, paid, id, paid], &[id, paid]));
+        assert!(repeats_by(Copies, &[id, ("traceparent", "2")], &[("traceparent", "1"), id]));
+        assert!(repeats_by(Copies, &[id; COPIES_MAX + 1], &[id]));
+
+        assert!(!repeats_by(Copies, &[id, cancelled], &[id]));
+        assert!(!repeats_by(Copies, &[paid, cancelled], &[paid]));
+        assert!(!repeats_by(Copies, &[paid, cancelled, paid], &[paid, cancelled]));
+        assert!(!repeats_by(Copies, &[id], &[id, paid]));
+        assert!(!repeats_by(Copies, &[("baggage", "a=2")], &[("baggage", "a=1")]));
+        assert!(!repeats_by(Copies, &[&[id; COPIES_MAX + 1][..], &[paid]].concat(), &[id]));
     }
 
     #[test]
@@ -314,8 +337,8 @@ mod tests {
                 encode(&Vec::from_iter((0..5_000).map(record)), codec, None).unwrap()
             });
 
-            assert!(is_repetition(&at_once, &spread, Equal), "{codec:?}");
-            assert!(is_repetition(&spread, &at_once, Equal), "{codec:?}");
+            assert!(is_repetition(&at_once, &spread, Copies), "{codec:?}");
+            assert!(is_repetition(&spread, &at_once, Copies), "{codec:?}");
         }
     }
 
@@ -323,7 +346,7 @@ mod tests {
     fn a_malformed_batch_is_the_same_as_none() {
         for codec in [Compression::None, Gzip] {
             let batch = of_encoded(&[0; 7], codec, 1).unwrap();
-            assert!(!is_repetition(&batch, &batch, Intercepted), "{codec:?}");
+            assert!(!is_repetition(&batch, &batch, Any), "{codec:?}");
         }
     }
 }

@@ -119,10 +119,10 @@ impl Replica {
 
         match self.batch_at(base_offset) {
             Some(first) if has_same_records(&first.data, &sent) => published,
-            Some(_) => {
-                let follows_abort = proposed.follows_abort(id, epoch);
-                let mismatch =
-                    Mismatch { sent, base_offset, append_time_ms, follows_abort, refusal };
+            Some(first) => {
+                let may_be_late = proposed.has_aborted(id, epoch)
+                    || self.applied.may_have_missed_abort(first.append_time_ms);
+                let mismatch = Mismatch { sent, base_offset, append_time_ms, may_be_late, refusal };
                 Reply::Mismatch(Box::new(mismatch))
             }
             None => Reply::Refused(Refusal::Overloaded),

@@ -222,6 +222,34 @@ fn a_late_batch_of_an_aborted_transaction_takes_the_place_of_no_other() {
 }
 
 #[test]
+fn a_batch_may_be_late_for_twenty_minutes_after_a_restored_checkpoint() {
+    let may_be_late = |till: &mut Till| {
+        till.sequence -= 1;
+        let Reply::Mismatch(mismatch) = till.write("next") else { panic!("the batches differ") };
+        mismatch.may_be_late
+    };
+    let mut till = Till::with(TopicSpec::default());
+    till.write("aborted");
+    let end = End { producer: till.producer, commits: false, bumps: false, spare_id: 0 };
+    till.call(TransactionCall::End(end));
+    till.write("late");
+    for _ in 0..4 {
+        till.publish("until a checkpoint");
+    }
+
+    till.node.settle();
+    till.node.store.sync().unwrap();
+    till.node.restart(at(till.now_ms));
+    till.wait(10_000);
+    assert!(may_be_late(&mut till));
+
+    till.end(true);
+    till.wait(20 * 60_000);
+    till.write("first");
+    assert!(!may_be_late(&mut till));
+}
+
+#[test]
 fn a_leader_proves_that_it_still_leads_before_it_acknowledges_a_repeated_batch() {
     let mut till = Till::with(TopicSpec::default());
     let first = till.write("once");

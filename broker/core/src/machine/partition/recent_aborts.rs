@@ -1,5 +1,5 @@
-//! The producers whose last transaction in a partition was aborted. A batch of that transaction may
-//! still arrive, and be stored in the next one.
+//! The producers that have aborted a transaction in a partition. A batch of that transaction may
+//! still arrive, and be stored in a later one of the same epoch.
 
 use std::collections::VecDeque;
 
@@ -13,15 +13,11 @@ pub(super) struct RecentAborts(VecDeque<(u64, u32)>);
 
 impl RecentAborts {
     pub(super) fn add(&mut self, producer: u64, epoch: u32) {
-        self.remove(producer);
+        self.0.retain(|(id, _)| *id != producer);
         self.0.push_back((producer, epoch));
         if self.0.len() > PRODUCERS_MAX {
             self.0.pop_front();
         }
-    }
-
-    pub(super) fn remove(&mut self, producer: u64) {
-        self.0.retain(|(id, _)| *id != producer);
     }
 
     pub(super) fn contains(&self, producer: u64, epoch: u32) -> bool {

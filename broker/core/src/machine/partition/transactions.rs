@@ -133,9 +133,8 @@ impl PartitionTransactions {
         self.enlisted.get(&producer).is_some_and(|enlisted| enlisted.epoch == u32::from(epoch))
     }
 
-    /// Returns true if a producer is known to have aborted in an epoch, and to have committed no
-    /// transaction here since.
-    pub(crate) fn follows_abort(&self, producer: u64, epoch: u16) -> bool {
+    /// Returns true if a producer is known to have aborted a transaction here in an epoch.
+    pub(crate) fn has_aborted(&self, producer: u64, epoch: u16) -> bool {
         self.recent_aborts.contains(producer, epoch.into())
     }
 
@@ -199,8 +198,6 @@ impl PartitionTransactions {
                 if !step.commits {
                     self.aborted.ranges.extend(ranges.iter().map(|range| (range.start, range.end)));
                     self.recent_aborts.add(step.key, epoch);
-                } else {
-                    self.recent_aborts.remove(step.key);
                 }
             }
             StepKind::Release => {

@@ -30,8 +30,8 @@ impl Comparer {
         log: PartitionReader,
         mismatch: Mismatch,
     ) -> Result<(), Error> {
-        let Mismatch { sent, base_offset, follows_abort, refusal, .. } = mismatch;
-        let headers = if follows_abort { HeaderRule::Equal } else { HeaderRule::Intercepted };
+        let Mismatch { sent, base_offset, may_be_late, refusal, .. } = mismatch;
+        let headers = if may_be_late { HeaderRule::Copies } else { HeaderRule::Any };
         let _turn = self.turn.lock().await;
 
         let mut read = log.uncommitted().read(base_offset, 0).await?.into_iter();

@@ -379,17 +379,22 @@ async fn a_late_batch_of_an_aborted_transaction_stands_for_none_with_other_heade
     assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
     assert_eq!(producer.end(false).await, Code::NONE);
 
-    assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
-    assert_eq!(produce_headers(&mut producer, 0, 10, &["status"]).await, Code::NONE);
-    let next = produce_headers(&mut producer, 0, 10, &["status", "status"]).await;
-    assert_eq!(next, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
-    assert_eq!(produce_headers(&mut producer, 0, 20, &["status"]).await, Code::NONE);
-    assert_eq!(producer.end(true).await, Code::NONE);
+    // The aborted transaction may have had several batches, so a commit changes nothing.
+    for sequence in 0..2 {
+        assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
+        let mut produce =
+            async |names: &[&str]| produce_headers(&mut producer, sequence, 10, names).await;
+        assert_eq!(produce(&["app"]).await, Code::NONE);
+        assert_eq!(produce(&["app", "status"]).await, Code::OUT_OF_ORDER_SEQUENCE_NUMBER);
+        assert_eq!(produce(&["app", "app", "traceparent"]).await, Code::NONE);
+        assert_eq!(producer.end(true).await, Code::NONE);
+    }
 
-    // After a commit, a repetition may gain headers again.
+    // No batch of an earlier epoch is stored.
+    let mut producer = Producer::start(&broker.running, First, LONG_MS).await;
     assert_eq!(producer.add(3, &[0]).await, [Code::NONE]);
-    assert_eq!(produce_headers(&mut producer, 1, 10, &["app"]).await, Code::NONE);
-    assert_eq!(produce_headers(&mut producer, 1, 10, &["app", "app"]).await, Code::NONE);
+    assert_eq!(produce_headers(&mut producer, 0, 10, &["app"]).await, Code::NONE);
+    assert_eq!(produce_headers(&mut producer, 0, 10, &["app", "status"]).await, Code::NONE);
     broker.running.stop().await;
 }
 

@@ -98,6 +98,7 @@ on_own_cluster() ( # FOLDER 'NAME…'
     "$root/e2e/lower-level.sh" "$1/images/weir.tar" $WEIR_IMAGE_LOWER_LEVEL "$1/images/lower-level.tar"
   fi
 
+  [ ! -e "$home/ending" ] || exit 1
   "$root/e2e/cluster/up.sh" "$WEIR_E2E_BIN" "$1" > "$1/up.log" 2>&1 &
   up=$!; echo $up >> "$home/clusters"
   trap 'kill $up 2>/dev/null; wait $up 2>/dev/null; sed -i "/^$up$/d" "$home/clusters"' EXIT

@@ -7,6 +7,9 @@ PACKAGES += python3-dev libssl-dev
 PACKAGES_CLIENTS := default-jdk-headless maven openssl
 PACKAGES_E2E := containerd runc containernetworking-plugins etcd-server conntrack ipset iptables iproute2 prometheus openssl kcat
 RUNS ?= 1000
+ifeq ($(shell grep -x '[1-9][0-9]*' <<< '$(RUNS)'),)
+$(error RUNS is '$(RUNS)'; use a whole number from 1 on)
+endif
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # Tests and the programs that they start are compiled in the quick profile `test`. All commands select the whole workspace and a
 # test: Cargo unifies features over what is selected, so another selection would compile many dependencies again.
@@ -236,6 +239,9 @@ HAS_GO := go version 2> /dev/null | grep -qE 'go1\.(2[6-9]|[3-9][0-9])'
 
 go:
 	@$(HAS_GO) || { echo "please install Go 1.26 or newer first (https://go.dev)"; exit 1; }
+
+karapace:
+	@command -v karapace > /dev/null || { echo "please install Karapace 3 first (see tests/clients/README.md)"; exit 1; }
 
 # Names all that the tests need and Debian's packages do not provide.
 toolchains:

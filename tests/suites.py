@@ -35,8 +35,8 @@ VARIATIONS = (
     *("SEED", "MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
     *("WEIR_SHARDS", "PROGRAM", "DRAIN_SECONDS"),
 )
-# These targets of the Makefile compile. The others install tools.
-COMPILING = ("rocksdb", "programs", "example-programs", "build")
+# These targets of the Makefile depend on the sources. The others install tools.
+FROM_SOURCES = ("mutation-patterns", "rocksdb", "programs", "example-programs", "build")
 
 
 @dataclass
@@ -176,18 +176,14 @@ def make(targets: list[str], packages: list[str]) -> bool:
     return passes(command, dict(os.environ))
 
 
-def install_tools(suites: list[Suite]) -> None:
-    """Names a missing tool of any suite before the first one compiles."""
-    targets = {target for suite in suites for target in suite.needs if target not in COMPILING}
-    packages = {package for suite in suites for package in suite.packages}
-    if suites and not make(sorted(targets), sorted(packages)):
-        sys.exit("no suite has run")
+def install_tools(suite: Suite) -> bool:
+    return make([target for target in suite.needs if target not in FROM_SOURCES], suite.packages)
 
 
 def run(suite: Suite) -> Result:
     print(f"suite {suite.title()}: {suite.subject}", flush=True)
     commit = git("describe", "--always", "--exclude=*", "--dirty= with changes")[0]
-    is_prepared = make([target for target in suite.needs if target in COMPILING], [])
+    is_prepared = make([target for target in suite.needs if target in FROM_SOURCES], [])
 
     variables = os.environ | suite.variables
     if suite.starts_cluster():
@@ -217,13 +213,15 @@ def run_all(suites: list[Suite], left_out: list[Suite] | None = None) -> None:
     print(notice, end="", flush=True)
 
     check_counts(os.environ)
-    install_tools(suites)
-    results = {suite.title(): run(suite) for suite in suites}
+    lacking = [suite for suite in suites if not install_tools(suite)]  # before anything compiles
+    results = {suite.title(): run(suite) for suite in suites if suite not in lacking}
 
+    for suite in lacking:
+        print(f"suite {suite.title()}: not run, because a tool is missing")
     for name, result in results.items():
         print(f"suite {name}: {result}")
     print(notice if results else "", end="")
-    if not all(result.passed for result in results.values()):
+    if lacking or not all(result.passed for result in results.values()):
         sys.exit(1)
 
 

@@ -57,7 +57,7 @@ const TRACE_HEADERS: [&str; 18] = [
 /// The headers that a repeated record may gain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeaderRule {
-    /// Only copies of its own, at its end. The stored record then says all that it says.
+    /// Only copies of its own, at its end. The repetition then adds no information.
     Copies,
     /// Any headers.
     Any,
@@ -106,19 +106,24 @@ impl EncodedRecord<'_> {
             }
     }
 
-    /// Readers take the last header of a name, so only that one may be copied.
+    /// Readers take the last header of a name, so that one must not change.
     fn gains_only_copies(&self, stored: &Self) -> bool {
         let mut sent = self.compared_headers();
-        if !stored.compared_headers().all(|kept| sent.next() == Some(kept)) {
+        let has_stored = stored.compared_headers().all(|kept| sent.next() == Some(kept));
+        let gained = Vec::from_iter(sent.take(COPIES_MAX + 1));
+        if !has_stored || gained.len() > COPIES_MAX {
             return false;
         }
 
-        let gained = Vec::from_iter(sent.by_ref().take(COPIES_MAX));
-        let names = BTreeSet::from_iter(gained.iter().map(|(name, _)| *name));
-        let mut last = BTreeMap::new();
-        last.extend(stored.headers().filter(|(name, _)| names.contains(name)));
+        let (mut last_gained, mut last_stored) = (BTreeMap::new(), BTreeMap::new());
+        last_gained.extend(gained.iter().copied());
+        let mut new = BTreeSet::from_iter(gained);
+        for (name, value) in stored.headers().filter(|(name, _)| last_gained.contains_key(name)) {
+            new.remove(&(name, value));
+            last_stored.insert(name, value);
+        }
 
-        sent.next().is_none() && gained.iter().all(|(name, value)| last.get(name) == Some(value))
+        new.is_empty() && last_gained == last_stored
     }
 
     fn keeps_headers(&self, stored: &Self) -> bool {
@@ -248,17 +253,19 @@ mod tests {
     }
 
     #[test]
-    fn the_strict_rule_allows_only_copies_of_the_last_header_of_a_name() {
+    fn the_strict_rule_allows_only_copies_that_keep_the_last_header_of_a_name() {
         let (id, paid, cancelled) = (("id", "7"), ("status", "paid"), ("status", "cancelled"));
 
         assert!(repeats_by(Copies, &[id, paid], &[id, paid]));
         assert!(repeats_by(Copies, &[id, paid, id, paid, id, paid], &[id, paid]));
         assert!(repeats_by(Copies, &[id, ("traceparent", "2")], &[("traceparent", "1"), id]));
+        assert!(repeats_by(Copies, &[paid, cancelled, paid, cancelled], &[paid, cancelled]));
         assert!(repeats_by(Copies, &[id; COPIES_MAX + 1], &[id]));
 
         assert!(!repeats_by(Copies, &[id, cancelled], &[id]));
         assert!(!repeats_by(Copies, &[paid, cancelled], &[paid]));
         assert!(!repeats_by(Copies, &[paid, cancelled, paid], &[paid, cancelled]));
+        assert!(!repeats_by(Copies, &[paid, cancelled, paid], &[paid]));
         assert!(!repeats_by(Copies, &[id], &[id, paid]));
         assert!(!repeats_by(Copies, &[("baggage", "a=2")], &[("baggage", "a=1")]));
         assert!(!repeats_by(Copies, &[&[id; COPIES_MAX + 1][..], &[paid]].concat(), &[id]));

@@ -40,7 +40,8 @@ impl Machine {
         supported: FeatureLevel,
     ) -> Result<Self, StoreError> {
         let empty = Checkpoint::default();
-        let &Checkpoint { index, kind, next_offset, ref state, .. } = checkpoint.unwrap_or(&empty);
+        let &Checkpoint { index, kind, next_offset, append_time_ms, ref state, .. } =
+            checkpoint.unwrap_or(&empty);
         let unsupported = |reason| Unsupported { group, index, reason };
         let decoded = match MachineKind::read(kind, group).map_err(unsupported)? {
             MachineKind::Metadata => StateMachine::decode(state, next_offset).map(Self::Metadata),
@@ -50,7 +51,11 @@ impl Machine {
             }
         };
         let damaged = |e| StoreError::Damaged { group, index, what: format!("checkpoint: {e}") };
-        let machine = decoded.map_err(damaged)?;
+        let mut machine = decoded.map_err(damaged)?;
+        if let Self::Partition(state) = &mut machine {
+            state.transactions.set_restored(append_time_ms);
+        }
+
         machine.level().check(supported).map_err(unsupported)?;
         Ok(machine)
     }

@@ -11,10 +11,6 @@ use crate::storage::{
 use bytes::Bytes;
 use raft::eraftpb::ConfState;
 
-/// Longest time by which a batch can arrive after the abort of its transaction. Linux stops
-/// retransmitting after about 15 minutes.
-const LATENESS_MS_MAX: u64 = 20 * 60_000;
-
 /// The result of all applied entries, as a checkpoint records it.
 pub(super) struct AppliedState {
     /// Index of the last applied entry.
@@ -31,9 +27,6 @@ pub(super) struct AppliedState {
     pub(super) cleaned: Option<Cleaned>,
     /// Aborted batches before this offset are durably emptied. After a restart, a pass finds it again.
     pub(super) emptied_offset: u64,
-    /// Append time of the checkpoint that was restored, if transactions precede it. It does not say
-    /// which of them were aborted.
-    restored_time_ms: Option<u64>,
 }
 
 impl AppliedState {
@@ -44,13 +37,9 @@ impl AppliedState {
         supported: FeatureLevel,
     ) -> Result<Self, StoreError> {
         let index = checkpoint.map_or(0, |c| c.index);
-        let machine = Machine::decode(group, checkpoint, supported)?;
-        let had_transactions =
-            machine.partition().is_some_and(|state| state.transactions.steps() > 0);
-
         Ok(Self {
             index,
-            machine,
+            machine: Machine::decode(group, checkpoint, supported)?,
             log_totals: checkpoint.map_or(LogTotals::default(), |c| LogTotals {
                 bytes: c.log_bytes,
                 append_time_ms: c.append_time_ms,
@@ -60,14 +49,7 @@ impl AppliedState {
             membership_fence: checkpoint.map_or(0, |c| c.membership_fence),
             cleaned: checkpoint.and_then(|c| c.cleaned.clone()),
             emptied_offset: 0,
-            restored_time_ms: checkpoint.filter(|_| had_transactions).map(|c| c.append_time_ms),
         })
-    }
-
-    /// Returns true if a batch with this append time may belong to a transaction that was aborted
-    /// before the restored checkpoint.
-    pub(super) fn may_have_missed_abort(&self, append_time_ms: u64) -> bool {
-        self.restored_time_ms.is_some_and(|time| append_time_ms < time + LATENESS_MS_MAX)
     }
 
     /// The write that stores this state. `term` is the term of the last applied entry.

@@ -105,8 +105,10 @@ impl Replica {
         let control =
             Control { step: Some(Box::new(taken.clone())), dates_visibility, ..Default::default() };
         self.control(Ticket::NO_REPLY, &control, now_ms)?;
+
+        let time_ms = now_ms.max(self.applied_time_ms());
         let lead = self.partition_lead_mut().expect("still leader");
-        lead.transactions.take(&taken, &mut Cursors::default());
+        lead.transactions.take(&taken, &mut Cursors::default(), time_ms);
         Ok(())
     }
 

@@ -120,8 +120,7 @@ impl Replica {
         match self.batch_at(base_offset) {
             Some(first) if has_same_records(&first.data, &sent) => published,
             Some(first) => {
-                let may_be_late = proposed.has_aborted(id, epoch)
-                    || self.applied.may_have_missed_abort(first.append_time_ms);
+                let may_be_late = proposed.may_be_late(id, epoch, first.append_time_ms);
                 let mismatch = Mismatch { sent, base_offset, append_time_ms, may_be_late, refusal };
                 Reply::Mismatch(Box::new(mismatch))
             }

@@ -180,7 +180,7 @@ fn catch_up(
         if step.number <= state.transactions.taken.last(*source) {
             continue;
         }
-        state.transactions.take(taken, &mut state.cursors);
+        state.transactions.take(taken, &mut state.cursors, append_time_ms);
 
         if step.kind() == StepKind::Append {
             let data = step.batch.clone();

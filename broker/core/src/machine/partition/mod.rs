@@ -125,7 +125,9 @@ impl StateMachine for PartitionState {
                 }
                 control.reserve.into_iter().for_each(|one| self.transactions.reserve(*one));
                 let hidden_from = self.stable_offset();
-                control.step.iter().for_each(|s| self.transactions.take(s, &mut self.cursors));
+                if let Some(step) = &control.step {
+                    self.transactions.take(step, &mut self.cursors, context.append_time_ms);
+                }
                 if control.dates_visibility {
                     let offsets = OffsetRange { start: hidden_from, end: self.stable_offset() };
                     self.visible_times.reveal(offsets, context.append_time_ms, self.cut.offset);

@@ -133,9 +133,16 @@ impl PartitionTransactions {
         self.enlisted.get(&producer).is_some_and(|enlisted| enlisted.epoch == u32::from(epoch))
     }
 
-    /// Returns true if a producer is known to have aborted a transaction here in an epoch.
-    pub(crate) fn has_aborted(&self, producer: u64, epoch: u16) -> bool {
-        self.recent_aborts.contains(producer, epoch.into())
+    /// Returns true if a batch with this append time may belong to an aborted transaction.
+    pub(crate) fn may_be_late(&self, producer: u64, epoch: u16, append_time_ms: u64) -> bool {
+        self.recent_aborts.may_be_late(producer, epoch.into(), append_time_ms)
+    }
+
+    /// Records the time of the checkpoint that was restored. A checkpoint does not name the aborts.
+    pub(crate) fn set_restored(&mut self, time_ms: u64) {
+        if self.steps > 0 {
+            self.recent_aborts.forget_until(time_ms);
+        }
     }
 
     /// Ids of the producers whose transactions have not ended here.
@@ -183,7 +190,12 @@ impl PartitionTransactions {
     }
 
     /// Applies a step without a batch. A committed release acknowledges its messages in `cursors`.
-    pub fn take(&mut self, TakenStep { source, step }: &TakenStep, cursors: &mut Cursors) {
+    pub fn take(
+        &mut self,
+        TakenStep { source, step }: &TakenStep,
+        cursors: &mut Cursors,
+        time_ms: u64,
+    ) {
         self.taken.record(*source, step.number);
         self.steps += 1;
         match step.kind() {
@@ -197,7 +209,7 @@ impl PartitionTransactions {
                 ranges.first().map(|first| self.open.remove(&first.start));
                 if !step.commits {
                     self.aborted.ranges.extend(ranges.iter().map(|range| (range.start, range.end)));
-                    self.recent_aborts.add(step.key, epoch);
+                    self.recent_aborts.add(step.key, epoch, time_ms);
                 }
             }
             StepKind::Release => {

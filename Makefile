@@ -10,6 +10,9 @@ RUNS ?= 1000
 ifeq ($(shell grep -x '[1-9][0-9]*' <<< '$(RUNS)'),)
 $(error RUNS is '$(RUNS)'; use a whole number from 1 on)
 endif
+ifneq ($(shell tr -d 0-9 <<< '$(SEED)'),)
+$(error SEED is '$(SEED)'; use a whole number)
+endif
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # Tests and the programs that they start are compiled in the quick profile `test`. All commands select the whole workspace and a
 # test: Cargo unifies features over what is selected, so another selection would compile many dependencies again.
@@ -60,6 +63,7 @@ run: deps ## build weir without optimization, start an embedded broker, publish 
 test: test-needs ## run all tests that need no Kubernetes, with one summary at the end
 	@RUNS=$(RUNS) ./tests/stages.py test
 
+check: TEST_GIB := 18
 check: test-needs ## lint and test what the changes since BASE (main) can affect
 	@RUNS=100 ./tests/stages.py check $(or $(BASE),main)
 
@@ -92,6 +96,9 @@ examples: programs example-programs ## run six examples of typical uses of a mes
 TEST_GIB := 16
 test-room:
 	$(call room,$(QUICK_DIR),$(TEST_GIB))
+
+simulation-room:
+	$(call room,$(TARGET_DIR)/simulation,2)
 
 test-needs: toolchains test-room
 	@$(note_other_programs)
@@ -235,6 +242,7 @@ fmt: ## format the code
 	cargo fmt --all
 
 HAS_NODE := { command -v npm && node --version | grep -E '^v[2-9][0-9]'; } > /dev/null
+HAS_PYTHON := python3 -c 'import tomllib' 2> /dev/null
 HAS_GO := go version 2> /dev/null | grep -qE 'go1\.(2[6-9]|[3-9][0-9])'
 
 go:
@@ -249,8 +257,12 @@ toolchains:
 	command -v cargo > /dev/null || needs Rust https://rustup.rs; \
 	$(HAS_GO) || needs 'Go 1.26 or newer' https://go.dev; \
 	command -v micromamba > /dev/null || $(HAS_NODE) || needs 'micromamba, or Node 20 or newer with npm' https://mamba.readthedocs.io; \
-	python3 -c 'import tomllib' 2> /dev/null || needs 'Python 3.11 or newer' https://python.org; \
+	$(HAS_PYTHON) || needs 'Python 3.11 or newer' https://python.org; \
 	exit $$status
+
+suites suite affected long $(SUITES): python
+python:
+	@$(HAS_PYTHON) || { echo "please install Python 3.11 or newer first (https://python.org)"; exit 1; }
 
 # With SINCE=COMMIT, as `make check` sets it, the linters of other languages read only what has changed.
 lint: toolchains deps deps-clients ## check format and licences, and run the linters and type checkers of all languages
@@ -286,11 +298,13 @@ deps-clients:
 	$(call install,$(PACKAGES_CLIENTS))
 	@$(HAS_NODE) || ./.ci/tool node 22 $(TOOLS)
 
-e2e-needs: $(if $(KUBECONFIG),image-named,deps-e2e)
+e2e-needs: $(if $(KUBECONFIG),given-cluster,deps-e2e)
 
-image-named:
+given-cluster:
 	@[ -n "$${WEIR_IMAGE:-}" ] || { echo "KUBECONFIG is set, so the tests would install Weir in that cluster. Unset it to use a local one," \
 	  "or set WEIR_IMAGE to the image to test, NAME:TAG, as its nodes know it."; exit 1; }
+	@for tool in helm kubectl prometheus promtool; do \
+	  command -v $$tool > /dev/null || { echo "please install $$tool first (Debian: prometheus; Helm: https://helm.sh)"; exit 1; }; done
 
 deps-e2e: go
 	@[ "$$(id -u)" = 0 ] || { echo "a local Kubernetes needs root; or set KUBECONFIG and WEIR_IMAGE"; exit 1; }

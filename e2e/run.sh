@@ -127,9 +127,6 @@ run_groups() {
 on_given_cluster() {
   [ -z "${SUITE:-}${ONLY:-}" ] || { echo "SUITE and ONLY need the local cluster; unset KUBECONFIG"; exit 1; }
   : "${WEIR_IMAGE:?set it to the image to test, NAME:TAG, as your nodes know it}"
-  for tool in helm kubectl prometheus promtool; do
-    command -v "$tool" >/dev/null || { echo "please install $tool first (Debian: prometheus; Helm: https://helm.sh)"; exit 1; }
-  done
   compile
   for name in chart monitoring dashboards kubernetes; do run_suite "$name" --skip local_; done
 }

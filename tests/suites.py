@@ -212,7 +212,6 @@ def run_all(suites: list[Suite], left_out: list[Suite] | None = None) -> None:
     notice = f"left out, wholly or in part, for lack of time: {omissions}\n" if omissions else ""
     print(notice, end="", flush=True)
 
-    check_counts(os.environ)
     lacking = [suite for suite in suites if not install_tools(suite)]  # before anything compiles
     results = {suite.title(): run(suite) for suite in suites if suite not in lacking}
 
@@ -260,6 +259,7 @@ def main() -> None:
     verbs.add_parser("long").add_argument("minutes", type=float)
     arguments = parser.parse_args()
 
+    check_counts(os.environ)
     interrupt_at_signals()
     is_root = os.geteuid() == 0
     match arguments.verb:

@@ -7,7 +7,7 @@ use std::time::Duration;
 use weir_admin::clients::connections;
 use weir_admin::reports::clients::ConnectionList;
 use weir_admin::reports::cluster::ClusterStatus;
-use weir_admin::survey::Survey;
+use weir_admin::survey::take_survey;
 use weir_client::{Client, Error};
 use weir_proto::v1;
 
@@ -87,7 +87,7 @@ pub(crate) async fn cluster(
     output: Output,
 ) -> anyhow::Result<()> {
     match command {
-        Cluster::Status => output.print(&ClusterStatus::new(&Survey::take(client).await?))?,
+        Cluster::Status => output.print(&ClusterStatus::new(&take_survey(client).await?))?,
         Cluster::Health(health) => health::health(client, health, output).await?,
         Cluster::Connections { contains } => {
             let listed = connections(client, &contains.unwrap_or_default()).await?;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use weir_admin::findings::{Finding, findings};
 use weir_admin::rates::Rates;
 use weir_admin::reports::health::ClusterHealth;
-use weir_admin::survey::Survey;
+use weir_admin::survey::{Survey, take_survey};
 use weir_client::{Client, Error};
 
 /// Time over which the rates of a subscription that lags are measured.
@@ -37,13 +37,13 @@ pub(crate) async fn examine(client: &Client) -> Result<(Survey, ClusterHealth), 
 
 /// Surveys the cluster; twice, if the cause of a lag depends on rates.
 async fn survey(client: &Client) -> Result<(Survey, Vec<Finding>), Error> {
-    let first = Survey::take(client).await?;
+    let first = take_survey(client).await?;
     let found = findings(&first, None);
     if !found.iter().any(|finding| ["Behind", "RateLimited"].contains(&finding.reason)) {
         return Ok((first, found));
     }
     tokio::time::sleep(MEASURED_FOR).await;
-    let second = Survey::take(client).await?;
+    let second = take_survey(client).await?;
     let found = findings(&second, Some(&Rates::between(&first, &second)));
     Ok((second, found))
 }

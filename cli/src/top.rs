@@ -9,7 +9,7 @@ use weir_admin::findings::{Finding, findings};
 use weir_admin::rates::Rates;
 use weir_admin::reports::Report;
 use weir_admin::reports::health::ClusterHealth;
-use weir_admin::survey::{Survey, TopicSummary};
+use weir_admin::survey::{Survey, TopicSummary, take_survey};
 use weir_admin::table::{Column, Layout, Table};
 use weir_admin::words::{age, or_dash, rate, size};
 use weir_client::Client;
@@ -178,13 +178,13 @@ pub(crate) async fn top(client: &Client, top: Top, output: Output) -> anyhow::Re
     let is_live = !is_json && std::io::stdout().is_terminal();
     let samples = top.samples.unwrap_or(if is_live { u64::MAX } else { 1 });
     let rows = top.max.unwrap_or(if is_json { u64::MAX } else { 10 });
-    let mut earlier = VecDeque::from([Survey::take(client).await?]);
+    let mut earlier = VecDeque::from([take_survey(client).await?]);
     if is_live {
         redraw("measuring".to_owned())?;
     }
     for number in 0..samples {
         tokio::time::sleep(top.interval).await;
-        let survey = match Survey::take(client).await {
+        let survey = match take_survey(client).await {
             Err(error) if is_live => {
                 redraw(format!("no broker answers, trying again: {error}"))?;
                 continue;

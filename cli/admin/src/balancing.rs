@@ -1,5 +1,7 @@
 //! Calls about the balance of a cluster, and the words for their results.
 
+pub use weir_findings::words::broker_name;
+
 use crate::words::{age, size};
 use std::time::Duration;
 use tonic::{Response, Status};
@@ -70,12 +72,6 @@ pub fn restriction(balance: &v1::Balance) -> Option<&'static str> {
         "countsOnly" => Some("balancing ignores bytes and load until the upgrade is finalized"),
         _ => None,
     }
-}
-
-/// Returns the name of a broker, or its id if it has left the cluster.
-pub fn broker_name(metadata: &v1::GetMetadataResponse, id: u64) -> String {
-    let broker = metadata.brokers.iter().find(|broker| broker.id == id);
-    broker.map_or_else(|| id.to_string(), |broker| broker.name.clone())
 }
 
 /// Returns the names of the brokers from which and to which a partition moves.

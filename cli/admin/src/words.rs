@@ -1,18 +1,12 @@
 //! Formats numbers, sizes, times and lists for sentences and tables.
 
+pub use weir_findings::words::{age, counted, listed, rate, stall};
 pub use weir_security::duration::text as duration;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Number of names that a sentence lists.
-const LISTED_MAX: usize = 3;
 /// End of the year 9999, the last time that RFC 3339 can express, in ms since the epoch.
 const TIME_MS_MAX: u64 = 253_402_300_799_999;
-
-/// Returns a number with its noun, such as `1 message` or `2 messages`.
-pub fn counted(count: u64, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
 
 /// Explains the records that readers do not see yet; `None` if there are none.
 pub fn held_back(records: u64) -> Option<String> {
@@ -20,29 +14,6 @@ pub fn held_back(records: u64) -> Option<String> {
     Some(format!(
         "an open transaction hides {records} until it ends; `weir transaction list` shows it"
     ))
-}
-
-/// Returns the cause and the remedy for the `stalled_by` of a subscription's status.
-pub fn stall(bound: &str) -> (&'static str, &'static str) {
-    match bound {
-        "deadLetters" => ("too many dead letters cannot be moved", "check the dead-letter topic"),
-        "archive" => ("the archive does not return the next messages", "make its bucket reachable"),
-        "damage" => (
-            "the last read has found the next messages damaged or missing",
-            "restore them, or seek past the offsets that the leader's log names",
-        ),
-        _ => ("too many messages wait for redelivery or for their keys", "correct the consumers"),
-    }
-}
-
-/// Returns a duration in one unit, rounded down, such as `90s` or `5m`.
-pub fn age(ms: u64) -> String {
-    match ms / 1_000 {
-        seconds @ ..120 => format!("{seconds}s"),
-        seconds @ ..7_200 => format!("{}m", seconds / 60),
-        seconds @ ..172_800 => format!("{}h", seconds / 3_600),
-        seconds => format!("{}d", seconds / 86_400),
-    }
 }
 
 /// Returns a time in UTC, such as `2026-01-31T08:00:00Z`.
@@ -79,24 +50,6 @@ pub fn missing_dead_letter_topic(topic: &str) -> String {
         "dead-letter topic {topic} does not exist; until it is created, messages that fail too \
          often stay in their topic"
     )
-}
-
-/// Returns a rate, with a decimal only if it is small.
-pub fn rate(per_second: f64) -> String {
-    match per_second.abs() {
-        ..0.05 => "0".to_owned(),
-        ..10.0 => format!("{per_second:.1}"),
-        _ => format!("{per_second:.0}"),
-    }
-}
-
-/// Returns the first names of a list, and the number of the others.
-pub fn listed(names: &[impl AsRef<str>]) -> String {
-    let first = Vec::from_iter(names.iter().take(LISTED_MAX).map(AsRef::as_ref)).join(", ");
-    match names.len().saturating_sub(LISTED_MAX) {
-        0 => first,
-        others => format!("{first} and {others} more"),
-    }
 }
 
 /// Warns of a header that a user has typed as `name=value`, and that may not do what was meant.

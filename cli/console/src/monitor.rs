@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use weir_admin::findings::{Finding, findings};
 use weir_admin::groups;
 use weir_admin::rates::{Rates, SubscriptionRate};
-use weir_admin::survey::Survey;
+use weir_admin::survey::{Survey, take_survey};
 use weir_client::Client;
 use weir_proto::v1;
 
@@ -159,7 +159,7 @@ impl Monitor {
     }
 
     async fn survey(&self, earlier: Option<&View>) -> Result<View, weir_client::Error> {
-        let survey = Survey::take(&self.client).await?;
+        let survey = take_survey(&self.client).await?;
         let groups = match timeout(GROUPS_WITHIN, groups::list(&self.client)).await {
             Ok(listed) => listed.map_err(|error| error.to_string()),
             Err(_) => Err("a coordinator does not answer".to_owned()),

@@ -24,7 +24,7 @@ use weir_admin::clients::{Listing, consumers};
 use weir_admin::redrive::read_by;
 use weir_admin::reports::clients::ConsumerList;
 use weir_admin::reports::subscriptions::{SnapshotList, SubscriptionDescription, SubscriptionList};
-use weir_admin::survey::Survey;
+use weir_admin::survey::take_survey;
 use weir_client::Client;
 use weir_proto::v1;
 
@@ -61,7 +61,7 @@ pub(crate) async fn subscription(
             print_resources(client, [&found].into_iter(), output)?;
         }
         Subscription::List(Listed { all }) => {
-            output.print(&SubscriptionList::new(&Survey::take(client).await?, all))?;
+            output.print(&SubscriptionList::new(&take_survey(client).await?, all))?;
         }
         Subscription::Describe(SubscriptionName { name }) => {
             describe(client, &name, output).await?

@@ -31,6 +31,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("tidy", ""),
     ("tls", ""),
     ("proto", "limits pattern records"),
+    ("findings", "proto"),
     ("follow", "proto records"),
     ("store", "core"),
     ("archive", "core"),
@@ -64,7 +65,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("stories", "client"),
     ("backup-file", "bucket pattern proto"),
     ("backup", "admin backup-file batch client filter pattern proto records"),
-    ("admin", "client filter pattern proto records schemas security stderr"),
+    ("admin", "client filter findings pattern proto records schemas security stderr"),
     ("console", "admin client crds proto"),
     (
         "cli",

@@ -2,9 +2,8 @@
 //! serves all its partitions, and scripts wait for a healthy one.
 
 use super::finding::{Finding, Severity, Subject};
-use crate::balancing::broker_name;
 use crate::survey::Survey;
-use crate::words::counted;
+use crate::words::{broker_name, counted};
 use weir_proto::v1;
 
 fn note(reason: &'static str, subject: Subject, cause: String, remedy: &str) -> Finding {

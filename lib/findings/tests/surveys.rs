@@ -1,8 +1,8 @@
 //! Sums, rates and findings of surveys that the tests build.
 
-use weir_admin::findings::{Severity, Subject, findings};
-use weir_admin::rates::{Rates, SubscriptionRate, TopicRate};
-use weir_admin::survey::Survey;
+use weir_findings::rates::{Rates, SubscriptionRate, TopicRate};
+use weir_findings::survey::Survey;
+use weir_findings::{Severity, Subject, findings};
 use weir_proto::v1;
 
 const NOW_MS: u64 = 1_000_000;

@@ -1,9 +1,13 @@
-//! What is wrong with a cluster, with causes and remedies. All functions are pure.
+//! What is wrong with a cluster, with causes and remedies. The command line, the console and the
+//! operator all show these findings. All functions are pure.
 
 mod balancing;
 mod cluster;
 mod finding;
 mod lag;
+pub mod rates;
+pub mod survey;
+pub mod words;
 
 pub use self::cluster::of_cluster;
 pub use self::finding::{Finding, Severity, Subject};

@@ -99,6 +99,32 @@ groups:
           summary: "Weir cluster does not reach its spec"
           description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the fault {{ $labels.reason }} for three minutes."
           runbook_url: docs/runbook.md#weirclusterstalled
+      - alert: WeirCriticalFinding
+        # A cluster that starts is unreachable for a while. WeirClusterDown and WeirClusterNotReady allow for that.
+        expr: >-
+          max by (namespace, weir_cluster, reason) (label_replace(label_replace(
+          weir_operator_findings{severity="critical", reason!="Unreachable"},
+          "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Weir cluster refuses or does not deliver messages"
+          description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the finding {{ $labels.reason }} for two minutes."
+          runbook_url: docs/runbook.md#weircriticalfinding
+      - alert: WeirWarningFinding
+        # Some broker is missing throughout a healthy roll. Missing brokers and faults of the spec have their own alerts.
+        expr: >-
+          max by (namespace, weir_cluster, reason) (label_replace(label_replace(
+          weir_operator_findings{severity="warning", kind!="spec", reason!~"BrokerDown|AddressUnreachable|UnderReplicated|MetadataUnderReplicated"},
+          "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
+        for: 4m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir cluster is at risk"
+          description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the finding {{ $labels.reason }} for four minutes."
+          runbook_url: docs/runbook.md#weirwarningfinding
       - alert: WeirResourceNotReady
         # The namespace is that of the resources. Faults of their cluster have their own alerts, and an expiry is intended.
         expr: >-

@@ -464,6 +464,34 @@ tests:
               summary: "Weir resources are not ready"
               description: "1 resources of the kind Exchange in shop are not ready: they have no status."
               runbook_url: docs/runbook.md#weirresourcenotready
+  # lasting findings, beside a cluster that rolls and one that starts
+  - interval: 1m
+    input_series:
+      - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="default", severity="critical", kind="cluster", reason="Fenced"}', values: '1x30'}
+      - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="default", severity="warning", kind="cluster", reason="ArchiveInUse"}', values: '1x30'}
+      - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="rolling", severity="warning", kind="broker", reason="BrokerDown"}', values: '1x30'}
+      - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="rolling", severity="warning", kind="cluster", reason="UnderReplicated"}', values: '1x30'}
+      - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="rolling", severity="critical", kind="topic", reason="Leaderless"}', values: '_ 1 stale _x27'}
+      - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="new", severity="critical", kind="cluster", reason="Unreachable"}', values: '1x30'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: WeirCriticalFinding}
+      - {eval_time: 3m, alertname: WeirWarningFinding}
+      - eval_time: 3m
+        alertname: WeirCriticalFinding
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, weir_cluster: default, reason: Fenced}
+            exp_annotations:
+              summary: "Weir cluster refuses or does not deliver messages"
+              description: "shop/default has had the finding Fenced for two minutes."
+              runbook_url: docs/runbook.md#weircriticalfinding
+      - eval_time: 20m
+        alertname: WeirWarningFinding
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default, reason: ArchiveInUse}
+            exp_annotations:
+              summary: "Weir cluster is at risk"
+              description: "shop/default has had the finding ArchiveInUse for four minutes."
+              runbook_url: docs/runbook.md#weirwarningfinding
   # after a scale-down: the removed pod had reported two brokers
   - interval: 1m
     input_series:

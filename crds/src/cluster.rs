@@ -3,6 +3,7 @@
 pub mod access;
 pub mod archive;
 pub mod balancing;
+pub mod findings;
 pub mod listeners;
 pub mod metadata;
 pub mod probes;
@@ -72,6 +73,12 @@ pub const RESTART_ANNOTATION: &str = "weir.dev/restart";
         name = "Archive",
         type_ = "string",
         json_path = ".status.conditions[?(@.type==\"Archiving\")].reason",
+        priority = 1
+    ),
+    printcolumn(
+        name = "Health",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"Healthy\")].reason",
         priority = 1
     ),
     printcolumn(
@@ -457,6 +464,7 @@ pub struct StreamClusterStatus {
     /// replaced. `Degraded`: a partition lacks a leader or a replica. `UpgradeFinalized`: the
     /// brokers use everything that their version supports. `Secured`: all brokers require TLS,
     /// credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
+    /// `Healthy`: there are no `findings`; otherwise it has the reason of the first.
     /// `Archiving`, only with `spec.archive`: the bucket has a recent, exact point.
     /// These exist only while they are true: `Reconciling`: the spec, including its archive, is not
     /// carried out yet. `Stalled`: that needs an administrator.
@@ -468,6 +476,9 @@ pub struct StreamClusterStatus {
     #[serde(default)]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
+    /// What is wrong, the most severe first; at most 20.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<findings::Finding>,
     /// Id of the cluster, assigned when it was formed.
     pub cluster_id: Option<String>,
     /// Address for clients, `host:port`.
@@ -496,9 +507,9 @@ pub struct StreamClusterStatus {
     pub selector: Option<String>,
     /// Number of partitions of all topics.
     pub partitions: Option<i32>,
-    /// Partitions that currently have no leader.
+    /// Partitions that currently have no leader. The metadata counts as one.
     pub leaderless: Option<i32>,
-    /// Partitions with fewer in-sync replicas than configured.
+    /// Partitions with fewer in-sync replicas than configured. The metadata counts as one.
     pub under_replicated: Option<i32>,
     /// Replicas that are moving between brokers.
     pub moves: Option<Moves>,

@@ -430,6 +430,25 @@ fn an_outage_shows_beside_a_running_cluster() -> anyhow::Result<()> {
 
 #[test]
 #[ignore = "needs Prometheus: make e2e"]
+fn a_tile_names_the_findings_and_does_not_take_a_missing_operator_for_health() -> anyhow::Result<()>
+{
+    let series = [
+        (r#"weir_cluster_brokers{namespace="a",weir_cluster="x"}"#, [3, 3]),
+        (r#"weir_operator_condition{resource_namespace="a",name="x",type="Healthy"}"#, [1, 1]),
+        (r#"weir_operator_findings{cluster="x",severity="critical",reason="DiskFull"}"#, [2, 2]),
+    ];
+    for (count, reason, value) in
+        [(1, "Findings", "-1"), (2, "Findings", "0"), (3, "DiskFull", "2")]
+    {
+        let found = shown("overview: Critical findings", &series[..count])?;
+        assert_eq!(found.len(), 1);
+        assert_eq!([&found[0]["metric"]["reason"], &found[0]["values"][0][1]], [reason, value]);
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Prometheus: make e2e"]
 fn dropped_messages_are_those_of_the_chosen_topic() -> anyhow::Result<()> {
     let series = [
         (r#"weir_subscription_backlog_messages{subscription="a/mail",topic="a/orders"}"#, [0, 0]),

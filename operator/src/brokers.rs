@@ -65,6 +65,8 @@ pub struct ClusterSnapshot {
     pub statuses: HashMap<u64, v1::PartitionStatus>,
     /// Ids of the brokers that responded themselves.
     pub answered: BTreeSet<u64>,
+    /// The other fields of their responses.
+    pub answers: Vec<v1::DescribeResponse>,
     /// Replicas that a status shows as in sync even if they are behind at this moment.
     pub last_in_sync: LastInSync,
     /// Progress of the brokers whose replicas are behind.
@@ -450,14 +452,15 @@ impl Brokers {
 
         let mut snapshot =
             ClusterSnapshot { metadata, has_old_figures: reused.is_some(), ..Default::default() };
-        for v1::DescribeResponse { broker, partitions, .. } in answers.into_iter().flatten() {
-            snapshot.answered.insert(broker);
-            for status in partitions {
+        for mut answer in answers.into_iter().flatten() {
+            snapshot.answered.insert(answer.broker);
+            for status in std::mem::take(&mut answer.partitions) {
                 let known = snapshot.statuses.entry(status.group).or_default();
                 if status.term >= known.term {
                     *known = status;
                 }
             }
+            snapshot.answers.push(answer);
         }
 
         let before =

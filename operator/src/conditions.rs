@@ -10,6 +10,7 @@ pub const KINDS: &[&str] = &[
     "Ready",
     "Progressing",
     "Degraded",
+    "Healthy",
     "Reconciling",
     "Stalled",
     "Colocated",

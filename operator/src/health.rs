@@ -13,6 +13,7 @@ use prometheus::{
 };
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use weir_crds::cluster::findings::Finding;
 
 /// Interval and timeout of the requests that probe the API server.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
@@ -44,8 +45,20 @@ pub struct Resources {
 /// Lists the resources of a kind.
 pub type Lister = Box<dyn Fn() -> Resources + Send>;
 
-/// Lists the namespace and the name of each StreamCluster, and whether it is hibernated.
-pub type Hibernations = Box<dyn Fn() -> Vec<([String; 2], bool)> + Send>;
+/// What the metrics show of a StreamCluster beside its conditions.
+pub struct ClusterState {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// Whether its brokers are stopped on purpose.
+    pub is_hibernated: bool,
+    /// The findings in its status.
+    pub findings: Vec<Finding>,
+}
+
+/// Lists the StreamClusters.
+pub type ClusterLister = Box<dyn Fn() -> Vec<ClusterState> + Send>;
 
 /// Readiness and metrics of this replica.
 pub struct Health {
@@ -56,7 +69,7 @@ pub struct Health {
     leads: AtomicBool,
     has_seen_all: AtomicBool,
     listers: Mutex<Vec<(&'static str, Lister)>>,
-    hibernations: Mutex<Option<Hibernations>>,
+    clusters: Mutex<Option<ClusterLister>>,
     registry: Registry,
     /// by kind and outcome
     reconcile_seconds: HistogramVec,
@@ -70,6 +83,7 @@ pub struct Health {
     waiting: IntGaugeVec,
     hibernated: IntGaugeVec,
     conditions: IntGaugeVec,
+    findings: IntGaugeVec,
 }
 
 impl Default for Health {
@@ -116,6 +130,11 @@ impl Default for Health {
              its reason",
             &["kind", "resource_namespace", "name", "type", "status", "reason", "needs_action"],
         );
+        let findings = gauges(
+            "weir_operator_findings",
+            "Findings in the status of a StreamCluster, at the leader",
+            &["cluster_namespace", "cluster", "severity", "kind", "reason"],
+        );
         let leader = IntGauge::new("weir_operator_leader", "1 at the replica that leads")
             .expect("a valid name");
         let ready =
@@ -135,13 +154,14 @@ impl Default for Health {
         register(Box::new(waiting.clone()));
         register(Box::new(hibernated.clone()));
         register(Box::new(conditions.clone()));
+        register(Box::new(findings.clone()));
         Self {
             descriptions,
             reached: Mutex::default(),
             leads: AtomicBool::default(),
             has_seen_all: AtomicBool::default(),
             listers: Mutex::default(),
-            hibernations: Mutex::default(),
+            clusters: Mutex::default(),
             registry,
             reconcile_seconds,
             reconciles,
@@ -152,6 +172,7 @@ impl Default for Health {
             waiting,
             hibernated,
             conditions,
+            findings,
         }
     }
 }
@@ -164,7 +185,7 @@ impl Drop for Leading<'_> {
         self.0.leads.store(false, Ordering::Relaxed);
         self.0.has_seen_all.store(false, Ordering::Relaxed);
         self.0.listers.lock().clear();
-        self.0.hibernations.lock().take();
+        self.0.clusters.lock().take();
         self.0.leader.set(0);
     }
 }
@@ -209,9 +230,9 @@ impl Health {
         Leading(self)
     }
 
-    /// Reports which clusters are hibernated, for as long as this replica leads.
-    pub fn report_hibernations(&self, hibernations: Hibernations) {
-        *self.hibernations.lock() = Some(hibernations);
+    /// Reports the state of the clusters, for as long as this replica leads.
+    pub fn report_clusters(&self, clusters: ClusterLister) {
+        *self.clusters.lock() = Some(clusters);
     }
 
     /// Records that the caches of the leader hold all resources.
@@ -254,10 +275,19 @@ impl Health {
         }
 
         self.hibernated.reset();
-        for (labels, holds) in self.hibernations.lock().iter().flat_map(|list| list()) {
-            self.hibernated.with_label_values(&labels).set(i64::from(holds));
+        self.findings.reset();
+        for cluster in self.clusters.lock().iter().flat_map(|list| list()) {
+            self.export_cluster(&cluster);
         }
         prometheus::TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap_or_default()
+    }
+
+    fn export_cluster(&self, cluster: &ClusterState) {
+        let ClusterState { namespace, name, is_hibernated, findings } = cluster;
+        self.hibernated.with_label_values(&[namespace, name]).set(i64::from(*is_hibernated));
+        for Finding { severity, kind, reason, .. } in findings {
+            self.findings.with_label_values(&[namespace, name, severity, kind, reason]).inc();
+        }
     }
 
     fn count_ready(&self, kind: &str, all: &[ResourceState]) {
@@ -342,6 +372,26 @@ mod tests {
             );
             assert!(text.lines().any(|l| l == line), "{line} is not in {text}");
         }
+    }
+
+    #[test]
+    fn the_findings_of_a_cluster_are_counted_by_their_reason() {
+        let finding = |name: &str| {
+            let fields = serde_json::json!({"severity": "critical", "reason": "DiskFull",
+                "kind": "broker", "name": name, "cause": "", "remedy": "",
+                "measuredAt": "2027-01-01T00:00:00Z"});
+            serde_json::from_value(fields).unwrap()
+        };
+        let health = Health::default();
+        health.report_clusters(Box::new(move || {
+            let findings = vec![finding("a"), finding("b")];
+            let (namespace, name) = ("shop".into(), "default".into());
+            vec![ClusterState { namespace, name, is_hibernated: false, findings }]
+        }));
+
+        let line = "weir_operator_findings{cluster=\"default\",cluster_namespace=\"shop\",\
+                    kind=\"broker\",reason=\"DiskFull\",severity=\"critical\"} 2";
+        assert!(health.metrics().lines().any(|l| l == line), "{}", health.metrics());
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::cluster::names::CLUSTER_LABEL;
 use crate::conditions::own;
 use crate::context::Context;
 use crate::declared::{Declared, DeclaredStatus as _};
-use crate::health::{Health, Lister, ResourceState, Resources};
+use crate::health::{ClusterState, Health, Lister, ResourceState, Resources};
 use crate::waiting::Begun;
 use crate::watched::Namespaced;
 use crate::{cluster, declared, upkeep};
@@ -217,11 +217,13 @@ pub async fn controllers(context: Arc<Context>, health: Arc<Health>) {
         measured_users.lister(conditions),
     ]);
     let all = cluster_store.clone();
-    let hibernation = |c: Arc<StreamCluster>| {
-        ([c.namespace().unwrap_or_default(), c.name_any()], cluster::hibernation::is_in_force(&c))
+    let state = |c: Arc<StreamCluster>| ClusterState {
+        namespace: c.namespace().unwrap_or_default(),
+        name: c.name_any(),
+        is_hibernated: cluster::hibernation::is_in_force(&c),
+        findings: c.status.as_ref().map(|status| status.findings.clone()).unwrap_or_default(),
     };
-    health
-        .report_hibernations(Box::new(move || all.state().into_iter().map(hibernation).collect()));
+    health.report_clusters(Box::new(move || all.state().into_iter().map(state).collect()));
     // Not the Exchanges and QueuePolicies: an upgrade may have left out their definitions, or the
     // right to read them. Their watches are repeated until they succeed.
     let seen_all = async {

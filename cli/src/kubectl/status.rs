@@ -64,7 +64,7 @@ fn facts(objects: &Objects) -> Vec<String> {
         format!("{:<16}{}", "Address", field("address")),
         format!("{:<16}{}, feature level {}", "Version", field("version"), field("featureLevel")),
         format!(
-            "{:<16}{}: {} without leader, {} under-replicated",
+            "{:<16}{} and the metadata: {} without leader, {} under-replicated",
             "Partitions",
             field("partitions"),
             field("leaderless"),

@@ -145,7 +145,7 @@ fn operator_gone(objects: &Objects, now_ms: u64) -> Option<Trouble> {
     cause("OperatorGone", format!("no operator {since}, so the status is stale: {why}"))
 }
 
-/// Returns the conditions that differ from those of a healthy cluster.
+/// Returns the conditions that differ from those of a healthy cluster, and the findings.
 fn conditions(cluster: &Value) -> Vec<Trouble> {
     let mut all = Vec::from_iter(list(&cluster["status"]["conditions"]));
     // Of several with one reason the first is shown, and these have the most exact messages.
@@ -159,6 +159,7 @@ fn conditions(cluster: &Value) -> Vec<Trouble> {
     for c in all {
         let (kind, reason) = (text(&c["type"]), text(&c["reason"]));
         let is_usual = match kind {
+            "Healthy" => true, // it repeats the first finding
             "Progressing" => reason == "Settled",
             _ => (c["status"] == "True") == WANTED.contains(&kind),
         };
@@ -172,11 +173,23 @@ fn conditions(cluster: &Value) -> Vec<Trouble> {
         };
         found.push(trouble(rank, reason, text(&c["message"])));
     }
+    let findings = list(&cluster["status"]["findings"]).iter().map(of_finding);
+    let is_new = |finding: &Trouble| found.iter().all(|known| known.reason != finding.reason);
+    found.extend(Vec::from_iter(findings.filter(is_new)));
     if cluster["status"]["conditions"].is_null() {
         let message = "no operator has written a status; check the chart's watchNamespaces";
         found.push(trouble(Rank::Effect, "NotReconciled", message));
     }
     found
+}
+
+fn of_finding(finding: &Value) -> Trouble {
+    let [severity, reason, kind, name, cause, remedy] =
+        ["severity", "reason", "kind", "name", "cause", "remedy"]
+            .map(|field| text(&finding[field]));
+    let rank = if severity == "critical" { Rank::Effect } else { Rank::Warning };
+    let subject = format!("{kind} {name}");
+    trouble(rank, reason, &format!("{}: {cause}; {remedy}", subject.trim_end()))
 }
 
 fn of_declared(object: &Value) -> Vec<Trouble> {

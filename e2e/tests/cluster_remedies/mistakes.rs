@@ -57,6 +57,32 @@ async fn mistakes_in_the_spec_cost_no_good_pod_while_a_broker_stalls() -> anyhow
     Ok(())
 }
 
+/// Drill: WeirCriticalFinding; WeirWarningFinding
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-cluster-remedies"]
+async fn lasting_findings_alert_and_name_their_remedies() -> anyhow::Result<()> {
+    let (_turn, k) = exclusive().await?;
+    let spec = json!({"brokers": 3, "probes": patient_probes()});
+    let cluster = Cluster::start(&k, "troubled", spec).await?;
+    cluster.topic("troubled", "partitions: 3, replicas: 1").await?;
+    let alerts = Alerts::watch(&cluster).await?;
+    let describe = async |alert| shell(&runbook(alert).command("kubectl describe")).await;
+
+    let pod = cluster.pod_uids().await?.remove(2);
+    signal_in_pod(&pod, "weir-broker", Signal::STOP)?;
+    alerts.names("WeirCriticalFinding", "Leaderless").await?;
+    ensure!(describe("WeirCriticalFinding").await?.contains("bring back the brokers"));
+    signal_in_pod(&pod, "weir-broker", Signal::CONT)?;
+    alerts.count_is("WeirCriticalFinding", 0).await?;
+
+    cluster.change(json!({"archive": {"url": "file:///proc/archive"}})).await?;
+    alerts.names("WeirWarningFinding", "BucketUnreachable").await?;
+    ensure!(describe("WeirWarningFinding").await?.contains("see BucketUnreachable in the runbook"));
+    cluster.change(json!({"archive": null})).await?;
+    cluster.recovers().await?;
+    alerts.count_is("WeirWarningFinding", 0).await
+}
+
 /// Drill: WeirResourceNotReady; WeirClusterDown
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-cluster-remedies"]

@@ -6,6 +6,9 @@ use crate::words::{counted, listed};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_proto::v1::{self, ArchiveState};
 
+/// Age of the newest exact point from which an archive that is not current is a warning.
+const ARCHIVE_LATE_MS: u64 = 5 * 60_000;
+
 /// Returns the findings about brokers and partitions, the most severe first. One finding covers
 /// all partitions with the same fault, because a broker may hold thousands.
 pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
@@ -25,7 +28,7 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
     all.extend(of_voters(survey, metadata_group));
     all.extend(of_partitions(survey));
     all.extend(of_settings(survey));
-    all.extend(survey.metadata.archive.as_ref().and_then(of_archive));
+    all.extend(of_archive(survey));
     all.extend(of_restore(&survey.metadata));
     all.extend(of_versions(&survey.metadata));
     all.sort_by_key(|finding| finding.severity);
@@ -172,12 +175,20 @@ fn of_partitions(survey: &Survey) -> Vec<Finding> {
         "no leader accepts or delivers messages",
         "bring back the brokers that `weir topic describe` lists, and delete no volume",
     );
+    let damage_remedy = match survey.silent.is_empty() {
+        true => {
+            "delete no volume, and see WeirRecordsUnrepaired in the runbook; the leader's log names the damaged file"
+        }
+        false => {
+            "bring the missing brokers back, and delete no volume; the leader's log names the damaged file"
+        }
+    };
     check(
         Severity::Critical,
         "RecordsDamaged",
         &|p| survey.status(p).is_some_and(|status| status.unrepaired_entries > 0),
         "no other replica supplies damaged records",
-        "bring the missing brokers back, and delete no volume; the leader's log names the damaged file",
+        damage_remedy,
     );
     check(
         Severity::Warning,
@@ -238,10 +249,18 @@ fn of_settings(survey: &Survey) -> Vec<Finding> {
     brokers.into_iter().map(finding).collect()
 }
 
-/// A new archive is behind, and a cluster that loses a broker has inexact points, so both are notes.
-fn of_archive(archive: &v1::ArchiveStatus) -> Option<Finding> {
+/// A new archive is behind, and a cluster that loses a broker has inexact points, so both begin as
+/// notes.
+fn of_archive(survey: &Survey) -> Option<Finding> {
+    let archive = survey.metadata.archive.as_ref()?;
+    let age_ms = archive.newest_exact.map(|point| survey.taken_ms.saturating_sub(point.time_ms));
+    let has_lasted = age_ms.is_some_and(|ms| ms > ARCHIVE_LATE_MS);
+
     let (severity, reason) = match archive.state() {
         ArchiveState::Unspecified | ArchiveState::Current => return None,
+        ArchiveState::Behind | ArchiveState::Inexact if has_lasted => {
+            (Severity::Warning, "ArchiveBehind")
+        }
         ArchiveState::Behind | ArchiveState::Inexact => (Severity::Note, "ArchiveBehind"),
         ArchiveState::Fenced if archive.role() == v1::ArchiveRole::Fenced => {
             (Severity::Critical, "Fenced")
@@ -255,6 +274,7 @@ fn of_archive(archive: &v1::ArchiveStatus) -> Option<Finding> {
     };
     let remedy = match severity {
         Severity::Note => "wait; `weir cluster status` shows its newest point".to_owned(),
+        _ if reason == "ArchiveBehind" => "see WeirArchivePointTooOld in the runbook".to_owned(),
         _ => format!("see {reason} in the runbook"),
     };
 

@@ -104,9 +104,11 @@ impl Survey {
 
     /// Returns true if a broker has returned the metadata or its partitions.
     pub fn answers(&self, broker: u64) -> bool {
-        let was_asked = |b: &v1::Broker| b.id == broker && !b.client_address.is_empty();
-        broker == self.metadata.answered_by
-            || !self.silent.contains_key(&broker) && self.metadata.brokers.iter().any(was_asked)
+        // The brokers are listed by id, and this is asked for each replica.
+        let brokers = &self.metadata.brokers;
+        let found = brokers.binary_search_by_key(&broker, |known| known.id);
+        let was_asked = found.is_ok_and(|at| !brokers[at].client_address.is_empty());
+        broker == self.metadata.answered_by || was_asked && !self.silent.contains_key(&broker)
     }
 
     pub fn status(&self, partition: &v1::Partition) -> Option<&v1::PartitionStatus> {
@@ -146,7 +148,9 @@ impl Survey {
     pub fn brokers(&self) -> Vec<BrokerSummary<'_>> {
         let mut all = Vec::new();
         for broker in &self.metadata.brokers {
-            let held = || self.assignments().filter(|p| p.replicas.contains(&broker.id));
+            let is_held =
+                |p: &&v1::Partition| p.replicas.iter().chain(&p.leaving).any(|id| *id == broker.id);
+            let held = || self.assignments().filter(is_held);
             let mut reports = self.balance.iter().flat_map(|balance| &balance.brokers);
             all.push(BrokerSummary {
                 broker,

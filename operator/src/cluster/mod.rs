@@ -12,6 +12,7 @@ mod config;
 mod data_loss;
 mod error;
 mod exemption;
+mod findings;
 pub mod hibernation;
 pub mod kstatus;
 mod lost;
@@ -45,6 +46,7 @@ use build::Children;
 use calls::call_brokers;
 use error::kube;
 pub use error::{ClusterError, RECONCILE_TIMEOUT};
+use findings::Observation;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudgetSpec;
@@ -136,7 +138,7 @@ async fn reconcile_once(
     let progresses = plan.conditions.iter().any(|c| c.kind == "Progressing" && c.holds);
     let is_unwell = |c: &ConditionUpdate| !c.holds && c.reason != Reason::Hibernated;
     let unwell = plan.conditions.iter().any(|c| c.kind == "Ready" && is_unwell(c));
-    report(&context, &cluster, plan).await?;
+    report(&context, &cluster, plan, observation(&cluster, &seen)).await?;
     let mut deletes = false;
     if let Some(snapshot) = snapshot.filter(|_| !cluster.spec.is_hibernated())
         && standby::check_primary(&cluster, snapshot).is_ok()
@@ -149,6 +151,14 @@ async fn reconcile_once(
     }
     let busy = executed? || progresses || unwell || deletes;
     Ok(Action::requeue(if busy { BUSY } else { IDLE }))
+}
+
+fn observation<'a>(cluster: &StreamCluster, seen: &'a Seen) -> Observation<'a> {
+    match &seen.snapshot {
+        _ if cluster.spec.is_hibernated() => Observation::Nothing,
+        Some(snapshot) => Observation::Brokers(snapshot),
+        None => Observation::Silence(&seen.unreachable),
+    }
 }
 
 /// Carries out a plan, and adds to its conditions what is refused. Returns true if the state has
@@ -356,23 +366,25 @@ async fn renew(
     context: &Context,
     names: &Names,
     security: &Security<'_>,
-) -> Result<Plan, ClusterError> {
+) -> Result<(Plan, Seen), ClusterError> {
     let seen = observe(context, &security.cluster, names).await?;
     let mut plan = plan::plan(&security.cluster, names, &seen, Timestamp::now());
     security.report_archive(&seen, &mut plan);
     security.apply(&seen, &mut plan).await?;
-    Ok(plan)
+    Ok((plan, seen))
 }
 
 async fn paused(
     cluster: &StreamCluster,
     context: &Context,
-    renewed: Result<&Plan, String>,
+    renewed: Result<&(Plan, Seen), String>,
 ) -> Result<Action, ClusterError> {
     let mut before = own_status(cluster);
     let mut updates: Vec<ConditionUpdate> = Vec::new();
-    match renewed {
-        Ok(Plan { status, conditions, .. }) => {
+    let seen = renewed.as_ref().map(|(_, seen)| seen);
+    let observation = seen.map_or(Observation::Nothing, |seen| observation(cluster, seen));
+    match &renewed {
+        Ok((Plan { status, conditions, .. }, _)) => {
             before.security.clone_from(&status.security);
             before.archive.clone_from(&status.archive);
             updates.extend(conditions.iter().find(|c| c.kind == archive::CONDITION).cloned());
@@ -399,7 +411,7 @@ async fn paused(
         Reason::Paused,
         "spec.paused is true; set it to false to resume changes",
     ));
-    report_halt(cluster, context, before, updates).await
+    report_halt(cluster, context, before, updates, observation).await
 }
 
 async fn blocked(
@@ -412,7 +424,7 @@ async fn blocked(
     }
     let update = |kind| ConditionUpdate::new(kind, false, reason, message.clone());
     let updates = ["Ready", "Progressing"].map(update).into();
-    report_halt(cluster, context, own_status(cluster), updates).await
+    report_halt(cluster, context, own_status(cluster), updates, Observation::Nothing).await
 }
 
 /// Writes the conditions of a cluster that is not observed, and the `rest` of its status.
@@ -421,6 +433,7 @@ async fn report_halt(
     context: &Context,
     rest: StreamClusterStatus,
     updates: Vec<ConditionUpdate>,
+    observation: Observation<'_>,
 ) -> Result<Action, ClusterError> {
     let before = own_status(cluster);
     let mut status =
@@ -435,6 +448,7 @@ async fn report_halt(
             kstatus::summary(&before.conditions, &status.conditions, &unknown, generation, now);
         status.conditions.extend(summary);
     }
+    findings::report(&mut status, &before, observation, now);
     apply::status(&context.client, cluster, cluster.status.as_ref().map(|_| &before), &status)
         .await
         .map_err(kube("writing the status"))?;
@@ -527,6 +541,7 @@ async fn report(
     context: &Context,
     cluster: &StreamCluster,
     plan: Plan,
+    observation: Observation<'_>,
 ) -> Result<(), ClusterError> {
     let before = own_status(cluster);
     let Plan { mut status, conditions, outlook, rebuilt, .. } = plan;
@@ -565,6 +580,7 @@ async fn report(
     let summary =
         kstatus::summary(&before.conditions, &status.conditions, &outlook, generation, now);
     status.conditions.extend(summary);
+    findings::report(&mut status, &before, observation, now);
     let client = &context.client;
     let known = cluster.status.as_ref().map(|_| &before);
     apply::status(client, cluster, known, &status).await.map_err(kube("writing the status"))

@@ -60,7 +60,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("embed", "client engine gateway grpc net proto settings"),
     // the operator and clients know brokers only by their wire protocol
     ("crds", "proto security settings-file"),
-    ("operator", "crds proto security settings-file stderr tls"),
+    ("operator", "crds findings proto security settings-file stderr tls"),
     ("client", "follow proto records security tls"),
     ("stories", "client"),
     ("backup-file", "bucket pattern proto"),

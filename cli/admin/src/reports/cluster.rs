@@ -85,7 +85,7 @@ impl<'a> ClusterStatus<'a> {
             version: metadata.version,
             controller: metadata.controller,
             brokers: survey.brokers().into_iter().map(BrokerRow::new).collect(),
-            leaderless: survey.assignments().filter(|partition| partition.leader == 0).count(),
+            leaderless: survey.assignments().filter(|at| survey.is_leaderless(at)).count(),
             under_replicated: groups.filter(|group| survey.is_under_replicated(group)).count(),
             moving: survey.assignments().filter(|partition| !partition.settled).count(),
             rolled_back: weir_proto::rolled_back(metadata),

@@ -16,4 +16,4 @@ pub use cold::{ColdLog, ColdReader, Spawn};
 pub use error::ArchiveError;
 pub use objects::Objects;
 pub use reader::Archive;
-pub use weir_core::archive::takeover::RecoveredGroup;
+pub use weir_core::recovery::takeover::RecoveredGroup;

@@ -12,13 +12,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use weir_core::archive::segments::Segment;
-use weir_core::archive::takeover::RecoveredGroup;
 use weir_core::archive::uploads::ArchivedBatch;
 use weir_core::batch::{is_transactional, without_records};
 use weir_core::eraftpb::{Entry, EntryType};
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::Machine;
+use weir_core::recovery::takeover::RecoveredGroup;
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::{Checkpoint, StoreError};
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::service::Routes;
 use tonic::{Code, Request, Response};
-use weir_core::data_loss::{BrokerReport, Inventory};
+use weir_core::recovery::data_loss::{BrokerReport, Inventory};
 use weir_engine::error::{Error, ErrorKind};
 use weir_engine::memory::budget::Budget;
 use weir_engine::metrics::Metrics;

@@ -1,5 +1,5 @@
 //! `--accept-data-loss`: the step before the core opens, in which the remaining brokers agree to
-//! continue without a majority. [`weir_core::data_loss`] decides; this file asks, stores and reports.
+//! continue without a majority. [`weir_core::recovery::data_loss`] decides; this file asks, stores and reports.
 
 use crate::config::Config;
 use crate::data_dir;
@@ -10,9 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use weir_core::data_loss::{BrokerReport, Inventory, LossDecision, LossPlan, LossRequest};
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::{MetadataState, Phase};
+use weir_core::recovery::data_loss::{
+    BrokerReport, Inventory, LossDecision, LossPlan, LossRequest,
+};
 use weir_core::storage::Store;
 use weir_engine::auth::audit::{Event, Kind, Outcome};
 use weir_engine::error::Error;

@@ -4,11 +4,13 @@ use crate::World;
 use crate::state::Producer;
 use std::sync::Arc;
 use weir_checker::{Event, History, RecordPosition};
-use weir_core::data_loss::{BrokerReport, Inventory, LossDecision, LossPlan, LossRequest};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::Machine;
 use weir_core::node::Node;
+use weir_core::recovery::data_loss::{
+    BrokerReport, Inventory, LossDecision, LossPlan, LossRequest,
+};
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::Store;
 

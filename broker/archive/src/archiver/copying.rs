@@ -13,9 +13,9 @@ use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_core::archive::segments::{Segment, SegmentName};
-use weir_core::archive::takeover::NamedSegments;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::RaftGroupId;
+use weir_core::recovery::takeover::NamedSegments;
 
 /// Limit of the objects that are copied at one time.
 const COPIES_MAX: usize = 8;

@@ -6,14 +6,14 @@ use crate::{Archive, ArchiveError};
 use futures::{StreamExt as _, stream};
 use std::ops::Range;
 use std::sync::Arc;
-use weir_core::archive::seed::{Seed, SeedPart, Seeded};
 use weir_core::archive::segments::Segment;
-use weir_core::archive::takeover::RecoveredGroup;
 use weir_core::archive::uploads::ArchivedBatch;
 use weir_core::entry::entry_bytes;
 use weir_core::eraftpb::Entry;
 use weir_core::ids::RaftGroupId;
 use weir_core::node::Node;
+use weir_core::recovery::seed::{Seed, SeedPart, Seeded};
+use weir_core::recovery::takeover::RecoveredGroup;
 use weir_core::replica::tail::LogBatch;
 
 /// Time between two searches for replicas that wait.

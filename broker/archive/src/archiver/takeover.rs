@@ -10,12 +10,12 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_core::archive::pieces::Chain;
-use weir_core::archive::takeover::{RecoveredGroup, Takeover};
 use weir_core::features::{LEVEL_ARCHIVE, LEVEL_MAX};
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
 use weir_core::machine::Machine;
 use weir_core::machine::metadata::command::CommandKind;
 use weir_core::machine::metadata::state::{ArchiveClaim, MetadataState};
+use weir_core::recovery::takeover::{RecoveredGroup, Takeover};
 use weir_core::shards::FIRST_SHARD;
 use weir_core::storage::Checkpoint;
 

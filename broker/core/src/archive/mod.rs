@@ -7,16 +7,12 @@
 //! | `uploads.rs` | when a leader uploads a segment, and with what |
 //! | `pieces.rs` | what a journal gets of a group |
 //! | `eviction.rs` | which records leave a disk that fills up |
-//! | `takeover.rs` | the entries with which a new cluster continues a point |
-//! | `seed.rs` | the log with which its replicas begin |
 //! | `points/` | the pause that makes a point exact |
 
 pub mod eviction;
 pub mod pieces;
 pub mod points;
-pub mod seed;
 pub mod segments;
-pub mod takeover;
 pub mod uploads;
 
 use crate::replica::tail::Tail;

@@ -1,10 +1,10 @@
 //! A cluster that refuses clients, and the replicas that wait for their logs after a recovery.
 
-use crate::archive::seed::{Seed, SeedPart, Seeded};
 use crate::effects::{Refusal, Reply};
 use crate::entry::entry_bytes;
 use crate::ids::{RaftGroupId, Ticket};
 use crate::node::Node;
+use crate::recovery::seed::{Seed, SeedPart, Seeded};
 use crate::replica::Replica;
 
 /// Refusals.

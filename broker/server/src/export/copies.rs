@@ -16,6 +16,7 @@ use weir_core::eraftpb::Entry;
 use weir_core::features::{LEVEL_MAX, UnknownRecord};
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::Machine;
+use weir_core::recovery::position::LogPosition;
 use weir_core::replica::tail::LogBatch;
 use weir_core::storage::{Store as _, StoreError, StoredGroup};
 use weir_store::rocks::RocksStore;
@@ -29,8 +30,7 @@ struct Copy {
     /// Position of its folder among all.
     folder: usize,
     stored: StoredGroup,
-    /// Term of its last entry that can be read.
-    last_term: u64,
+    position: LogPosition,
 }
 
 impl Copy {
@@ -83,21 +83,17 @@ impl Copies {
             copies.folders.push((store, folder));
         }
 
-        // as in an election
         for of_group in copies.groups.values_mut() {
-            of_group.sort_by_key(|copy| Reverse((copy.last_term, copy.stored.last_index)));
+            of_group.sort_by_key(|copy| Reverse(copy.position));
         }
         Ok(copies)
     }
 
     fn add(&mut self, groups: Vec<StoredGroup>, store: &RocksStore) {
-        for stored in groups.into_iter().filter(|stored| !stored.destroyed) {
-            let Some(checkpoint) = stored.checkpoints.last() else { continue };
-            let mut from_end = (checkpoint.index + 1..=stored.last_index).rev();
-            let last = from_end.find_map(|index| store.fingerprint(stored.group, index).ok());
-            let last_term = last.map_or(checkpoint.term, |entry| entry.term);
-
-            let copy = Copy { folder: self.folders.len(), stored, last_term };
+        let has_log = |stored: &StoredGroup| !stored.destroyed && !stored.checkpoints.is_empty();
+        for stored in groups.into_iter().filter(has_log) {
+            let position = LogPosition::of(&stored, store);
+            let copy = Copy { folder: self.folders.len(), stored, position };
             self.groups.entry(copy.stored.group).or_default().push(copy);
         }
     }
@@ -246,7 +242,10 @@ impl Iterator for Entries<'_> {
                 let entry = one_entry(self.all.store_of(copy), group, index).ok()?;
                 let is_same = match term {
                     Some(term) => term == entry.term,
-                    None => copy.last_term == newest.last_term || index <= copy.commit(),
+                    None => {
+                        copy.position.last_term == newest.position.last_term
+                            || index <= copy.commit()
+                    }
                 };
                 is_same.then_some(entry)
             };

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use weir_archive::RecoveredGroup;
 use weir_archive::format::{GroupRecord, Point};
 use weir_core::archive::points::verdict::{self, End};
-use weir_core::archive::seed::Seed;
 use weir_core::archive::uploads::ArchivedBatch;
 use weir_core::eraftpb::{Entry, EntryType};
 use weir_core::features::LEVEL_MAX;
 use weir_core::ids::RaftGroupId;
 use weir_core::machine::partition::PartitionState;
 use weir_core::machine::{Machine, StateMachine as _};
+use weir_core::recovery::seed::Seed;
 use weir_core::replica::tail::LogBatch;
 use weir_records::is_emptied;
 

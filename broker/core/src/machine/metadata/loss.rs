@@ -6,10 +6,8 @@ use super::state::{
 };
 use crate::features::LEVEL_SAFEGUARDS;
 use crate::ids::{METADATA_GROUP, RaftGroupId};
+use crate::recovery::skips::NUMBERS_SKIPPED;
 use std::collections::BTreeMap;
-
-/// Clients may have producer ids and versions of the metadata that only the lost brokers knew.
-const NUMBERS_SKIPPED: u64 = 1 << 30;
 
 impl MetadataState {
     /// Returns the term that a replica's log must reach before the replica may lead. Older copies

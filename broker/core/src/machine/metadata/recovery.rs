@@ -8,12 +8,8 @@ use super::state::{
     Routes, Subscription, Topic,
 };
 use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
+use crate::recovery::skips::{IDS_SKIPPED, NUMBERS_SKIPPED};
 use std::collections::BTreeSet;
-
-// Each counter rises beyond what the lost cluster can have used since the point. The distance grows
-// with the generation, because another cluster may have continued from the same point.
-const IDS_SKIPPED: u64 = 1 << 20;
-const NUMBERS_SKIPPED: u64 = 1 << 30;
 
 impl MetadataState {
     /// Returns true if the cluster has never had a topic, and has nothing that refers to one.

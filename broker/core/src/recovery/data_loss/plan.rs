@@ -3,17 +3,11 @@
 use super::inventory::{Inventory, ReplicaCopy};
 use crate::ids::{METADATA_GROUP, RaftGroupId};
 use crate::machine::metadata::state::{AcceptedLoss, Assignment, MetadataState, ReplicaRecord};
+use crate::recovery::skips::{
+    IDS_SKIPPED, INCARNATIONS_SKIPPED, METADATA_TERMS_SKIPPED, STEPS_SKIPPED, TERMS_SKIPPED,
+};
 use crate::storage::Checkpoint;
 use std::collections::BTreeMap;
-
-// Each counter rises beyond what the lost brokers can have used.
-const TERMS_SKIPPED: u64 = 1 << 16;
-/// No client sees this term, and a broker that joins ignores one above `Limits::term_jump_max`.
-const METADATA_TERMS_SKIPPED: u64 = 1 << 10;
-const IDS_SKIPPED: u64 = 1 << 20;
-const STEPS_SKIPPED: u64 = 1 << 30;
-/// 2^16 starts.
-const INCARNATIONS_SKIPPED: u64 = 1 << 48;
 
 /// How a partition or a coordinator continues.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -1,7 +1,7 @@
 //! The entries with which a new cluster continues the groups of a point. They are those that follow
 //! an accepted loss of data, and the first point of the new generation has them.
 
-use super::segments::{LocalCut, Segment};
+use crate::archive::segments::{LocalCut, Segment};
 use crate::entry::{Control, EntryContext, EntryKind};
 use crate::ids::RaftGroupId;
 use crate::machine::channel::TakenStep;
@@ -9,6 +9,7 @@ use crate::machine::loss::{KeptEnd, Remains};
 use crate::machine::metadata::state::MetadataState;
 use crate::machine::partition::PartitionState;
 use crate::machine::{Machine, MachineKind, StateMachine as _};
+use crate::recovery::skips::{STEPS_SKIPPED, TERMS_SKIPPED};
 use crate::storage::Checkpoint;
 use bytes::Bytes;
 use prost::Message as _;
@@ -16,10 +17,6 @@ use raft::eraftpb::{Entry, EntryType};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-
-// Each counter rises beyond what the lost cluster can have used since the point.
-const TERMS_SKIPPED: u64 = 1 << 16;
-const STEPS_SKIPPED: u64 = 1 << 30;
 
 /// A group as a point has it.
 pub struct RecoveredGroup {

@@ -7,6 +7,7 @@ use crate::limits::Limits;
 use crate::machine::Machine;
 use crate::machine::channel::Step;
 use crate::machine::metadata::state::MetadataState;
+use crate::recovery::position::LogPosition;
 use crate::replica::Replica;
 use crate::storage::{Store, StoreError, StoredGroup};
 use std::collections::BTreeMap;
@@ -48,9 +49,8 @@ pub struct ReplicaCopy {
 }
 
 impl ReplicaCopy {
-    /// Orders copies as an election does.
-    pub(super) fn position(&self) -> (u64, u64) {
-        (self.last_term, self.last_index)
+    pub(super) fn position(&self) -> LogPosition {
+        LogPosition { last_term: self.last_term, last_index: self.last_index }
     }
 
     pub(super) fn is_usable(&self) -> bool {
@@ -103,7 +103,7 @@ impl Inventory {
         for stored in store.load_for_start()?.into_iter().filter(|stored| !stored.destroyed) {
             let mut copy = ReplicaCopy {
                 replica: stored.replica.0,
-                last_term: last_term(&stored, &**store),
+                last_term: LogPosition::of(&stored, &**store).last_term,
                 last_index: stored.last_index,
                 ..Default::default()
             };
@@ -149,7 +149,7 @@ impl Inventory {
     }
 
     /// Orders brokers by the age of their metadata. No two of them are equal.
-    pub(super) fn metadata_rank(&self) -> Option<(u64, (u64, u64), u64)> {
+    pub(super) fn metadata_rank(&self) -> Option<(u64, LogPosition, u64)> {
         let copy = self.copies.get(&METADATA_GROUP.0).filter(|copy| copy.is_usable())?;
         Some((self.losses, copy.position(), self.broker))
     }
@@ -160,12 +160,6 @@ impl Inventory {
         let numbers = copies.flat_map(|copy| [copy.replica, copy.last_term, copy.last_index]);
         numbers.fold(mix(self.incarnation()), |hash, number| mix(hash ^ number))
     }
-}
-
-fn last_term(stored: &StoredGroup, store: &dyn Store) -> u64 {
-    let (index, term) = stored.checkpoints.last().map_or((0, 0), |last| (last.index, last.term));
-    let read = |index| Some(store.fingerprint(stored.group, index).ok()?.term);
-    (index + 1..=stored.last_index).rev().find_map(read).unwrap_or(term)
 }
 
 /// Applies all entries of a replica, and writes nothing. The last ones count although they may not

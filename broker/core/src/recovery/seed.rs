@@ -4,10 +4,10 @@
 //! Until its last two entries, the founders are learners, and the only voter does not exist. So no
 //! replica with a part of the log can lead, also after a restart.
 
+use super::data_loss::membership_entries;
 use super::takeover::RecoveredGroup;
-use super::uploads::ArchivedBatch;
+use crate::archive::uploads::ArchivedBatch;
 use crate::batch::{emptied, without_producer};
-use crate::data_loss::membership_entries;
 use crate::entry::{EntryContext, EntryKind};
 use crate::ids::RaftGroupId;
 use crate::machine::metadata::state::Recovery;

@@ -2,7 +2,7 @@
 //! read back before its records leave the disks. Each new leader looks for all segments of its
 //! partition, and so does every leader after a sign that the bucket has lost objects.
 
-use super::messages::Obstacle;
+use super::messages::{Obstacle, QuestionKind};
 use super::{Archiver, Event};
 use crate::format::{SEGMENTS, segment_key, segment_of};
 use crate::reader::Unreadable;
@@ -127,21 +127,37 @@ impl Archive {
     }
 }
 
-/// Local cuts.
+/// Why records are read back.
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    /// They leave all disks.
+    Cut,
+    /// They leave with one replica, or one replica gives them up.
+    Replica,
+}
+
+/// Records that leave the disks.
 impl Archiver {
-    pub(super) async fn verify_cuts(&self) {
+    pub(super) async fn verify_removals(&self) {
         loop {
             let archive = self.shared.lock().seen_archive;
-            let mut cuts = self.in_all_shards(move |node| node.wanted_cuts(archive)).await;
+            let list = move |node: &mut Node| {
+                let cuts = node.wanted_cuts(archive).into_iter().map(|at| (at, Purpose::Cut));
+                let others = node.wanted_read_backs(archive).into_iter();
+                Vec::from_iter(cuts.chain(others.map(|at| (at, Purpose::Replica))))
+            };
+            let mut wanted = self.in_all_shards(list).await;
             {
                 let now_ms = self.host.now_ms();
                 let damaged = &mut self.shared.lock().checks.damaged;
-                damaged.retain(|group, _| cuts.iter().any(|cut| cut.group == *group));
-                cuts.retain(|cut| damaged.get(&cut.group).is_none_or(|at| at.due_ms <= now_ms));
+                damaged.retain(|group, _| wanted.iter().any(|(at, _)| at.group == *group));
+                wanted
+                    .retain(|(at, _)| damaged.get(&at.group).is_none_or(|at| at.due_ms <= now_ms));
             }
 
-            let steps = stream::iter(cuts).map(|cut| self.verify_cut(archive, cut));
-            let outcomes = steps.buffer_unordered(GROUPS_MAX).collect::<Vec<_>>().await;
+            let verify = |(listed, purpose)| self.verify_removal(archive, listed, purpose);
+            let steps = stream::iter(wanted).map(verify).buffer_unordered(GROUPS_MAX);
+            let outcomes = steps.collect::<Vec<_>>().await;
             if let Some(error) = outcomes.iter().find_map(|outcome| outcome.clone().err()) {
                 self.host.report(Event::Failed("verify a segment", error));
                 self.host.sleep(ROUND_MS).await;
@@ -151,13 +167,18 @@ impl Archiver {
         }
     }
 
-    /// Lets the first of these records leave the disks. Returns true if further ones can follow.
-    async fn verify_cut(&self, archive: u64, cut: Listed) -> Result<bool, ArchiveError> {
-        let group = cut.group;
-        let end = match self.read_back(&cut).await {
-            Ok(end) => end.min(cut.offsets.end),
+    /// Lets the first of these records leave. Returns true if further ones can follow.
+    async fn verify_removal(
+        &self,
+        archive: u64,
+        listed: Listed,
+        purpose: Purpose,
+    ) -> Result<bool, ArchiveError> {
+        let group = listed.group;
+        let end = match self.read_back(&listed).await {
+            Ok(end) => end.min(listed.offsets.end),
             Err(unreadable) if unreadable.error.is_damage() => {
-                let lack = self.replace_lost(&cut, vec![unreadable]).await?;
+                let lack = self.lack_of(&listed, unreadable, purpose).await?;
                 self.shared.lock().checks.damaged.extend(lack.map(|lack| (group, lack)));
                 return Ok(false);
             }
@@ -165,9 +186,33 @@ impl Archiver {
         };
 
         self.shared.lock().checks.damaged.remove(&group);
-        let propose = move |node: &mut Node| node.cut_verified(group, archive, end);
-        let is_proposed = self.host.in_shard(self.host.shards().of(group), propose).await?;
-        Ok(is_proposed && end < cut.offsets.end)
+        let read = listed.offsets.start..end;
+        let take = move |node: &mut Node| match purpose {
+            Purpose::Cut => node.cut_verified(group, archive, end),
+            Purpose::Replica => {
+                node.read_back(group, &read);
+                !read.is_empty()
+            }
+        };
+        let has_advanced = self.host.in_shard(self.host.shards().of(group), take).await?;
+        Ok(has_advanced && end < listed.offsets.end)
+    }
+
+    /// Has the records of a damaged segment uploaded again. A follower asks its leader for that.
+    async fn lack_of(
+        &self,
+        listed: &Listed,
+        unreadable: Unreadable,
+        purpose: Purpose,
+    ) -> Result<Option<Lack>, ArchiveError> {
+        let (error, last) = (unreadable.error.clone(), unreadable.segment.extent.end - 1);
+        let lack = self.replace_lost(listed, vec![unreadable]).await?;
+        if lack.is_some() || purpose == Purpose::Cut {
+            return Ok(lack);
+        }
+
+        self.tell_leaders([(listed.group, last)].into(), QuestionKind::Replace).await?;
+        Ok(Some(self.report_lack(error, None)))
     }
 
     /// Returns the offset up to which the first segments were read.
@@ -275,11 +320,14 @@ impl Archiver {
         };
         let worst = self.host.in_shard(self.host.shards().of(group), replace).await?;
 
-        Ok(worst.map(|(trim, error)| {
-            self.host.report(Event::Failed("find a segment", error.clone()));
-            let intervals = if trim.is_none() { 1 } else { LOST_INTERVALS };
-            let due_ms = self.host.now_ms() + ROUND_MS.max(intervals * self.settings.interval_ms);
-            Lack { error, trim, due_ms }
-        }))
+        Ok(worst.map(|(trim, error)| self.report_lack(error, trim)))
+    }
+
+    fn report_lack(&self, error: ArchiveError, trim: Option<String>) -> Lack {
+        self.host.report(Event::Failed("find a segment", error.clone()));
+
+        let intervals = if trim.is_none() { 1 } else { LOST_INTERVALS };
+        let due_ms = self.host.now_ms() + ROUND_MS.max(intervals * self.settings.interval_ms);
+        Lack { error, trim, due_ms }
     }
 }

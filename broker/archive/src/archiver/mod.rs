@@ -134,7 +134,7 @@ impl Archiver {
             self.take_points(),
             self.sweep(),
             self.relieve_disk(),
-            self.verify_cuts(),
+            self.verify_removals(),
             self.find_losses(),
             self.refine_indexes(),
             self.seed_replicas(),

@@ -7,11 +7,13 @@
 //! | `uploads.rs` | when a leader uploads a segment, and with what |
 //! | `pieces.rs` | what a journal gets of a group |
 //! | `eviction.rs` | which records leave a disk that fills up |
+//! | `read_back.rs` | which records the bucket must return before a replica gives them up |
 //! | `points/` | the pause that makes a point exact |
 
 pub mod eviction;
 pub mod pieces;
 pub mod points;
+pub(crate) mod read_back;
 pub mod segments;
 pub mod uploads;
 

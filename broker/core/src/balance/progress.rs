@@ -37,6 +37,7 @@ pub(crate) fn status(planner: &Planner, situation: &Situation<'_>) -> BalanceSta
 fn begun(planner: &Planner, situation: &Situation<'_>) -> Vec<MoveStatus> {
     let describe = |id: u64| {
         let group = situation.meta.groups.get(&id).filter(|group| !group.is_settled())?;
+        let archive = planner.usage.awaits_archive(id).then_some(MoveObstacle::ArchiveUnread);
         Some(MoveStatus {
             group: RaftGroupId(id),
             from: group.sources().map(|replica| BrokerId(replica.broker)).collect(),
@@ -45,7 +46,7 @@ fn begun(planner: &Planner, situation: &Situation<'_>) -> Vec<MoveStatus> {
             reason: group.move_reason(),
             total_bytes: planner.usage.bytes(id) * group.joining().count() as u64,
             remaining_bytes: planner.usage.remaining_bytes(id, group),
-            obstacle: situation.obstacle(id, group),
+            obstacle: situation.obstacle(id, group).or(archive),
         })
     };
     planner.open_groups(situation.meta).into_iter().filter_map(describe).collect()

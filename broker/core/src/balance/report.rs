@@ -70,6 +70,9 @@ pub(crate) struct ReplicaReport {
     /// At a leader, the bytes that a new replica copies if it leaves the others to the archive.
     #[prost(uint64, optional, tag = "8")]
     pub(crate) copy_bytes: Option<u64>,
+    /// At a leader, whether a leaving replica stays until the archive has returned its records.
+    #[prost(bool, tag = "9")]
+    pub(crate) awaits_archive: bool,
 }
 
 /// What a replica does. Its rates are measured anew when that changes.
@@ -95,4 +98,5 @@ pub(crate) struct Sample {
     pub(crate) read: u64,
     pub(crate) remaining_bytes: Option<u64>,
     pub(crate) copy_bytes: Option<u64>,
+    pub(crate) awaits_archive: bool,
 }

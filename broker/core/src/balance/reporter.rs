@@ -121,6 +121,7 @@ impl Meter {
             read_rate: rate(self.read_rate).unwrap_or(0),
             remaining_bytes: self.sample.remaining_bytes,
             epoch: self.sample.epoch,
+            awaits_archive: self.sample.awaits_archive,
             copy_bytes: self.sample.copy_bytes.map(|bytes| significant(bytes, limits.bytes_floor)),
         };
 
@@ -135,6 +136,7 @@ fn has_changed(old: &ReplicaReport, new: &ReplicaReport) -> bool {
     let log_differs = differs(old.bytes, new.bytes)
         || differs(old.copy_bytes.unwrap_or(old.bytes), new.copy_bytes.unwrap_or(new.bytes))
         || old.write_rate.zip(new.write_rate).is_none_or(|(old, new)| differs(old, new))
+        || old.awaits_archive != new.awaits_archive
         || new.remaining_bytes.is_some();
     differs(old.read_rate, new.read_rate) || new.is_leader && log_differs
 }

@@ -112,6 +112,12 @@ pub enum MoveObstacle {
     /// The leader cannot read all of its log.
     #[error("the leader has damaged entries that are not repaired yet")]
     SourceDamaged,
+    /// The leaving replica may have the last copy of records on a disk.
+    #[error(
+        "the archive has not returned the old records of the leaving replica yet; if that lasts, \
+         repair the archive, or cancel the move or the drain"
+    )]
+    ArchiveUnread,
 }
 
 /// A goal that a broker misses even after all planned moves.

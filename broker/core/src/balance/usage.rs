@@ -221,6 +221,10 @@ impl Usage {
         self.groups.get(&group).map_or(0, |usage| usage.log.bytes.min(FIGURE_MAX))
     }
 
+    pub(crate) fn awaits_archive(&self, group: u64) -> bool {
+        self.groups.get(&group).is_some_and(|usage| usage.log.awaits_archive)
+    }
+
     /// Bytes that a new replica copies.
     pub(crate) fn copy_bytes(&self, group: u64) -> u64 {
         let shortened = self.groups.get(&group).and_then(|usage| usage.log.copy_bytes);

@@ -207,7 +207,9 @@ impl Node {
         let samples = partitions.filter_map(|replica| {
             let first = self.first_copied_offset(replica.id());
             let copy_bytes = first.map(|offset| replica.bytes_from(offset));
-            Some(Sample { copy_bytes, ..sample(replica, self.meta.assignment(replica.id())?) })
+            let awaits_archive = replica.tiering.before_deletion.unread(self.now.mono_ms).is_some();
+            let counters = sample(replica, self.meta.assignment(replica.id())?);
+            Some(Sample { copy_bytes, awaits_archive, ..counters })
         });
         samples.collect()
     }
@@ -254,6 +256,6 @@ fn sample(replica: &Replica, group: &Assignment) -> Sample {
         written: tail.written_load(),
         read: tail.read_bytes(),
         remaining_bytes: is_copying.then(|| joining().map(|member| lacking(member.id)).sum()),
-        copy_bytes: None,
+        ..Default::default()
     }
 }

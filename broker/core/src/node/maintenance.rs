@@ -258,8 +258,8 @@ impl Node {
         let lacks_space =
             self.disk.is_low() && self.groups.get(&id).is_some_and(|g| g.profile().needs_space);
         let cause = self.resignation_cause(lacks_space);
-        let may_delete = self.may_delete_replicas(id, &assignment);
         self.shorten_copy(id, &assignment);
+        let may_delete = self.may_delete_replicas(id, &assignment);
         let Some(group) = self.groups.get_mut(&id) else { return };
         let term = group.term();
         // The successor of this replica starts here without data. Until it has caught up, a replica
@@ -330,7 +330,7 @@ impl Node {
         if is_uncopied {
             self.verify_log(id, assignment.epoch);
         }
-        !self.repairs.worklists.contains_key(&id)
+        self.may_leave_to_archive(id, assignment) && !self.repairs.worklists.contains_key(&id)
     }
 
     fn begin_quiescence(&mut self, id: RaftGroupId) {

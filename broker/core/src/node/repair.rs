@@ -359,7 +359,7 @@ impl Node {
 
         let is_tiered = |group: &&mut Replica| list.has_lasting_failure && group.has_cold_records();
         if let Some(group) = self.groups.get_mut(&id).filter(is_tiered) {
-            needs_new_replica |= group.abandon_if_cold(index);
+            needs_new_replica |= group.abandon_if_cold(index, self.now.mono_ms);
             // If a read fails, the next turn repeats the removal.
             let _ = group.remove_cut(&mut self.ops);
         }

@@ -2,10 +2,12 @@
 
 use crate::archive::eviction::{Listed, Stretch, UPLOAD_BYTES_MIN};
 use crate::archive::segments::{LocalCut, Segment};
-use crate::ids::{RaftGroupId, SubscriptionId};
+use crate::ids::{BrokerId, RaftGroupId, SubscriptionId};
 use crate::machine::metadata::state::{Assignment, TopicSpec};
 use crate::node::Node;
 use crate::replica::Replica;
+use crate::replica::tiering::Tiering;
+use std::ops::Range;
 
 /// A subscription that begins at a time whose records may be cold. It gets its position in a
 /// partition only after [`Node::set_cold_start`].
@@ -149,6 +151,49 @@ impl Node {
 
         group.checkpoint(&mut self.ops);
         group.machine().next_offset()
+    }
+}
+
+/// Records that leave with a replica.
+impl Node {
+    /// Returns false while a leaving replica may have the last copy of records that the new ones
+    /// have left to the archive. Without an archiver, nobody could prove otherwise.
+    pub(super) fn may_leave_to_archive(
+        &mut self,
+        id: RaftGroupId,
+        assignment: &Assignment,
+    ) -> bool {
+        let runs = |at| at == self.broker || self.has_recent_contact(at);
+        let has_copy = assignment.leaving.iter().any(|replica| runs(BrokerId(replica.broker)));
+        let is_needed = has_copy && self.is_archiving();
+        let Some(leader) = self.groups.get_mut(&id) else { return true };
+
+        let Range { start, mut end } = leader.uncopied_offsets();
+        if !is_needed {
+            end = start;
+        } else if assignment.replicas.iter().any(|replica| replica.id == leader.replica().0) {
+            end = end.min(leader.log().tail().local_start());
+        }
+        leader.tiering.before_deletion.ask(start..end, self.now.mono_ms)
+    }
+
+    /// Lists the records for whose segments in `archive` replicas here wait.
+    pub fn wanted_read_backs(&self, archive: u64) -> Vec<Listed> {
+        let wanted = |group: &Replica| {
+            let Tiering { before_abandoning, before_deletion, .. } = &group.tiering;
+            let now_ms = self.now.mono_ms;
+            let unread = before_abandoning.unread(now_ms).or(before_deletion.unread(now_ms))?;
+            group.listed(archive, unread)
+        };
+        self.groups.values().filter_map(wanted).collect()
+    }
+
+    /// Takes records that the archive has just returned intact.
+    pub fn read_back(&mut self, id: RaftGroupId, offsets: &Range<u64>) {
+        if let Some(group) = self.groups.get_mut(&id) {
+            group.tiering.before_abandoning.advance(offsets);
+            group.tiering.before_deletion.advance(offsets);
+        }
     }
 }
 

@@ -51,7 +51,7 @@ mod rewrite;
 mod seed;
 pub(crate) mod succession;
 pub mod tail;
-mod tiering;
+pub(crate) mod tiering;
 pub(crate) mod timers;
 mod transfer;
 

@@ -2,6 +2,7 @@
 //! archive. Its log then starts before its oldest checkpoint.
 
 use crate::archive::eviction::Listed;
+use crate::archive::read_back::ReadBack;
 use crate::archive::segments::{Extent, LocalCut, Segment};
 use crate::entry::Control;
 use crate::ids::Ticket;
@@ -25,6 +26,10 @@ pub(crate) struct Tiering {
     finer: Vec<Segment>,
     /// Offset before which only this replica removes its records, because an entry is damaged.
     pub(super) abandoned_offset: u64,
+    /// The records that it would remove for that reason.
+    pub(crate) before_abandoning: ReadBack,
+    /// At a leader, the records that only a leaving replica may have.
+    pub(crate) before_deletion: ReadBack,
 }
 
 /// The start of the log, and its cold part.
@@ -176,9 +181,16 @@ impl Replica {
         self.sized_checkpoints().rfind(is_due).map_or(0, |c| c.next_offset)
     }
 
-    /// Lets the log begin behind a damaged entry if its records are cold, because replicas that have
-    /// joined since cannot lend it. Returns true if it may be cold, and no checkpoint here fits.
-    pub(crate) fn abandon_if_cold(&mut self, index: u64) -> bool {
+    /// The records that new replicas have left to the archive, and that no cut has verified.
+    pub(crate) fn uncopied_offsets(&self) -> Range<u64> {
+        let LocalCut { removed_offset, cold_offset } = self.known_cut();
+        removed_offset.max(self.machine().start_offset())..cold_offset
+    }
+
+    /// Lets the log begin behind a damaged entry once the archive has returned the records before
+    /// it, because replicas that have joined since cannot lend it. Returns true if it may be cold,
+    /// and no checkpoint here fits.
+    pub(crate) fn abandon_if_cold(&mut self, index: u64, now_ms: u64) -> bool {
         let cold_offset = self.machine().partition().map_or(0, |at| at.segments.cold_offset());
         let checkpoints = self.log().checkpoints();
         let before = checkpoints.iter().rfind(|c| c.index < index).map(|c| c.next_offset);
@@ -187,7 +199,11 @@ impl Replica {
         let Some(offset) = behind.filter(|offset| *offset <= cold_offset) else {
             return before.is_some_and(|offset| offset < cold_offset);
         };
-        self.tiering.abandoned_offset = self.tiering.abandoned_offset.max(offset);
+
+        let start = self.uncopied_offsets().start.max(self.log().tail().local_start());
+        if self.tiering.before_abandoning.ask(start..offset, now_ms) {
+            self.tiering.abandoned_offset = self.tiering.abandoned_offset.max(offset);
+        }
         false
     }
 

@@ -80,7 +80,7 @@ struct Shared {
     checks: checks::Checks,
     /// The point that this broker has created last, while it is the controller.
     newest: Option<Arc<Point>>,
-    /// Whether this broker's last point has failed because the bucket is full.
+    /// Whether this broker's last point or copy has failed because the bucket is full.
     is_full: bool,
     /// The id of an archive, and the horizon that its next point should record.
     wanted_horizon: Option<(u64, u64)>,

@@ -113,6 +113,7 @@ impl Archiver {
 
     /// `outcome` has the number of the point from which a promoted standby continues.
     fn record_round(&self, outcome: Result<Option<u64>, ArchiveError>) {
+        self.shared.lock().is_full = outcome.as_ref().is_err_and(ArchiveError::is_full);
         match outcome {
             Ok(Some(point)) => {
                 self.leave_office();

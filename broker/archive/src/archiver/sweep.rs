@@ -6,13 +6,15 @@ use super::checks::Sizes;
 use super::messages::QuestionKind;
 use super::ownership::Newest;
 use super::points::{Office, is_lost_history};
-use super::{Archiver, Event, Role};
+use super::{Archiver, Event, Promotion, Role, Standby};
 use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_key};
 use crate::{Archive, ArchiveError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use weir_core::archive::segments::SegmentName;
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
+use weir_core::machine::metadata::state::MetadataState;
 use weir_core::node::Node;
 use weir_core::shards::FIRST_SHARD;
 
@@ -77,26 +79,65 @@ impl Archiver {
             return Ok(());
         };
         let newest = self.find_newest(&self.archive, &Newest::default()).await?;
-        let Some(last) = newest.point.as_deref().filter(|_| newest.is_own(&meta)) else {
-            return Ok(());
+        let unwritten = match self.standby.as_ref().filter(|_| meta.is_unused()) {
+            Some(standby) => self.unwritten_copy(standby, &newest).await?,
+            None => self.unwritten_point(&meta, &newest, now_ms).await?,
+        };
+        let Some(unwritten) = unwritten else { return Ok(()) };
+
+        let horizon = Some((unwritten.archive, unwritten.horizon));
+        if *freed != horizon {
+            self.delete_before_horizon(&unwritten, false).await?;
+            *freed = horizon;
+        }
+        Ok(())
+    }
+
+    /// Returns the cluster's newest point with the horizon that the next one would record.
+    async fn unwritten_point(
+        &self,
+        meta: &MetadataState,
+        newest: &Newest,
+        now_ms: u64,
+    ) -> Result<Option<Point>, ArchiveError> {
+        let Some(last) = newest.point.as_deref().filter(|_| newest.is_own(meta)) else {
+            return Ok(None);
         };
         // The last claim has no point. A bucket that lacks further ones is an older copy.
         let is_whole = meta.claim_to(last.archive).is_some_and(|claim| {
             claim.url == self.settings.url && !claim.is_fenced && claim.number <= last.number + 1
         });
         if !is_whole {
-            return Ok(());
+            return Ok(None);
         }
 
         let losses = meta.losses.len() as u64;
         let mut unwritten = Point { time_ms: now_ms, horizon_moved_ms: 0, losses, ..last.clone() };
         unwritten.horizon = self.choose_horizon(&unwritten).await?.unwrap_or(last.horizon);
-        let horizon = Some((last.archive, unwritten.horizon));
-        if *freed != horizon {
-            self.delete_before_horizon(&unwritten, false).await?;
-            *freed = horizon;
-        }
-        Ok(())
+        Ok(Some(unwritten))
+    }
+
+    /// Returns a standby's newest copy with the horizon of its source. The newest exact copy stays.
+    async fn unwritten_copy(
+        &self,
+        standby: &Standby,
+        own: &Newest,
+    ) -> Result<Option<Point>, ArchiveError> {
+        let names_point = matches!(standby.promotion, Some(Promotion::Point(_)));
+        let source = standby.source.as_ref().filter(|_| !names_point);
+        let Some((source, own)) = source.zip(own.point.as_deref()) else { return Ok(None) };
+
+        let newest = self.find_newest(source, &Newest::default()).await?.point;
+        let is_later = |newest: &Arc<Point>| {
+            (newest.archive, &newest.generations) == (own.archive, &own.generations)
+                && newest.number > own.number
+        };
+        let Some((newest, exact)) = newest.filter(is_later).zip(own.newest_exact) else {
+            return Ok(None);
+        };
+
+        let horizon = newest.horizon.min(exact.number).max(own.horizon);
+        Ok(Some(Point { horizon, losses: newest.losses, ..own.clone() }))
     }
 
     /// Finds the oldest point within the history, if a sweep is due. The newest exact point stays.
@@ -144,8 +185,9 @@ impl Archiver {
         }
     }
 
-    /// The points go first, so that none is left without its objects. They go in order, so
-    /// that a point which exists proves that no later one is swept.
+    /// Nothing is deleted before the horizon is checked. The points go first, so that none is left
+    /// without its objects. They go in order, so that a point which exists proves that no later one
+    /// is swept.
     async fn delete_before_horizon(
         &self,
         newest: &Point,
@@ -153,6 +195,7 @@ impl Archiver {
     ) -> Result<(), ArchiveError> {
         let mut points = self.archive.point_numbers().await?;
         let Some(horizon) = self.find_horizon(newest, &points).await? else { return Ok(()) };
+        let unlisted = self.unlisted_segments(&horizon, newest.losses).await?;
 
         points.retain(|number| *number < horizon.number && !newest.generations.contains(number));
         let mut deleted = 0;
@@ -172,9 +215,10 @@ impl Archiver {
         let is_old = |key: &String| JournalName::of(key).is_some_and(|name| name.point < oldest);
         deleted += self.delete(journals.filter(is_old).collect()).await?;
 
-        deleted += self.delete(self.unlisted_segments(&horizon, newest.losses).await?).await?;
-        let probe = self.shared.lock().kept_probe.take();
+        deleted += self.delete(unlisted).await?;
+        let probe = self.shared.lock().kept_probe.clone();
         deleted += self.delete(Vec::from_iter(probe)).await?;
+        self.shared.lock().kept_probe = None;
         self.host.report(Event::Swept(deleted));
         Ok(())
     }
@@ -282,9 +326,10 @@ impl Archiver {
             self.host.report(Event::Failed("find a segment", lost.error.clone()));
         }
 
-        let knows_all_names = missing.iter().all(|lost| lost.segment.level == 0);
+        // A replaced segment may be the last copy of what is missing, and the names below a missing
+        // index are unknown.
         let last = state.segments.last_name();
-        let unlisted = found.into_keys().filter(|name| knows_all_names && *name <= last);
+        let unlisted = found.into_keys().filter(|name| missing.is_empty() && *name <= last);
         Ok((unlisted.collect(), missing.last().map(|lost| lost.segment.extent.end - 1)))
     }
 }

@@ -107,11 +107,15 @@ async fn follow_settings(engine: &Engine, mut settings: watch::Receiver<Arc<sett
 
 async fn run(engine: &Engine, archive: &Archive, standby: Option<&settings::Standby>) {
     let url = archive.url.clone();
+    let history_ms = archive.history_ms().expect("the settings are checked");
+    // A journal is deleted one history after the last group in it has got a new base.
+    let limits = limits();
+    let limits = ArchiveLimits { rebase_ms: limits.rebase_ms.min(history_ms), ..limits };
     let settings = Settings {
         url: url.clone(),
         interval_ms: archive.interval_ms().expect("the settings are checked"),
-        history_ms: archive.history_ms().expect("the settings are checked"),
-        limits: limits(),
+        history_ms,
+        limits,
         points: Default::default(),
     };
     tracing::info!(url, interval_ms = settings.interval_ms, "archiving");

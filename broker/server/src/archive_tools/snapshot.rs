@@ -101,7 +101,8 @@ impl OpenPoint {
     pub(super) fn with_remedy(&self, error: anyhow::Error) -> anyhow::Error {
         let Some(fault) = error.downcast_ref::<Fault>() else { return error };
         anyhow::anyhow!(
-            "cannot use point {}: {fault}; use an earlier point that `weir archive verify` accepts",
+            "cannot use point {}: {fault}; use an earlier point that `weir archive verify` accepts, \
+             or a later one if this one has just left the history",
             self.point.number
         )
     }

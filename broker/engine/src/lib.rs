@@ -41,5 +41,7 @@ pub use metrics::status::PartitionStatus;
 pub use publish::TopicRoute;
 pub use read::cold;
 pub use retry::retry_until;
-pub use runtime::archive::{ArchivePoint, ArchiveRole, ArchiveState, ArchiveStatus};
+pub use runtime::archive::{
+    ArchivePoint, ArchiveRecovery, ArchiveRole, ArchiveState, ArchiveStatus,
+};
 pub use runtime::readiness::is_ready_and_led;

@@ -1,7 +1,7 @@
 //! The state of a cluster's archive, for people and for scripts.
 
 use crate::survey::Survey;
-use crate::words::age;
+use crate::words::{age, time};
 use serde::Serialize;
 use weir_proto::v1::{self, ArchiveRole, ArchiveState};
 
@@ -23,8 +23,26 @@ pub struct ArchiveSummary<'a> {
     pub source_cluster_id: Option<&'a str>,
     #[serde(rename = "final")]
     is_final: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovery: Option<Recovery>,
     #[serde(skip)]
     taken_ms: u64,
+}
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Recovery {
+    point: Point,
+    partitions: u32,
+    recovered_partitions: u32,
+}
+
+impl Recovery {
+    fn text(self) -> String {
+        let Self { point: Point { number, time_ms }, partitions, recovered_partitions } = self;
+        let when = if time_ms > 0 { format!(" of {}", time(time_ms)) } else { String::new() };
+        format!("from point {number}{when}, {recovered_partitions} of {partitions} partitions")
+    }
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -74,6 +92,11 @@ impl<'a> ArchiveSummary<'a> {
             role: role(archive.role()),
             source_cluster_id: Some(archive.source_cluster_id.as_str()).filter(|id| !id.is_empty()),
             is_final: archive.is_final,
+            recovery: archive.recovery.map(|recovery| Recovery {
+                point: point(recovery.point.unwrap_or_default()),
+                partitions: recovery.partitions,
+                recovered_partitions: recovery.recovered_partitions,
+            }),
             taken_ms: survey.taken_ms,
         })
     }
@@ -116,6 +139,7 @@ impl<'a> ArchiveSummary<'a> {
         if self.role.is_some_and(|role| role != "Primary") {
             lines.push(format!("  role: {}; clients are refused", self.role_text()));
         }
+        lines.extend(self.recovery.map(|recovery| format!("  recovered: {}", recovery.text())));
         if !self.message.is_empty() {
             lines.push(format!("  {}", self.message));
         }
@@ -150,6 +174,20 @@ mod tests {
             "newest": {"number": 7, "timeMs": 5_000}, "newestExact": null, "role": null,
             "sourceClusterId": null, "final": false});
         assert_eq!(json!(summary), expected);
+    }
+
+    #[test]
+    fn a_promoted_cluster_shows_its_point_and_its_progress() {
+        let point = Some(v1::ArchivePoint { number: 7, time_ms: 5_000 });
+        let recovery = Some(v1::ArchiveRecovery { point, partitions: 9, recovered_partitions: 4 });
+        let mut survey = Survey::default();
+        survey.metadata.archive = Some(v1::ArchiveStatus { recovery, ..Default::default() });
+
+        let lines = ArchiveSummary::of(&survey).unwrap().lines();
+        assert_eq!(
+            lines[1],
+            "  recovered: from point 7 of 1970-01-01T00:00:05Z, 4 of 9 partitions"
+        );
     }
 
     #[test]

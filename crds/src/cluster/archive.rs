@@ -69,7 +69,8 @@ pub struct ArchiveStatus {
     /// `Primary`, `Standby`, `Demoted` or `Fenced`. Only a primary serves clients.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// Id of the cluster that has written a standby's source: the value for `standby.replaces`.
+    /// Id of the cluster that has written a standby's source, or an archive that is in use: the
+    /// value for `standby.replaces`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source_cluster_id: Option<String>,
     /// True if the newest point is the last one of a demoted cluster.
@@ -81,6 +82,9 @@ pub struct ArchiveStatus {
     /// Newest point that shows all partitions at the same instant.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub newest_exact: Option<ArchivePoint>,
+    /// Number of the point from which a promoted cluster continues.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recovered_point: Option<i64>,
     /// Time at which these points were the newest. They are updated each minute, and whenever the
     /// reason of `Archiving` changes.
     pub measured_at: Time,

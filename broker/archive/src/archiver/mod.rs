@@ -34,7 +34,7 @@ mod tiering;
 
 pub use host::{Event, Host, ObjectKind};
 pub use standby::{Promotion, Standby};
-pub use status::{Role, State, Status};
+pub use status::{Recovery, Role, State, Status};
 
 use crate::format::{ObjectWriter, Point};
 use crate::{Archive, ArchiveError};

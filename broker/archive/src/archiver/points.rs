@@ -3,7 +3,7 @@
 use super::messages::{GroupOrder, JournalOrder, Journaled, Obstacle, QuestionKind, ReplyKind};
 use super::ownership::Newest;
 use super::standby::Following;
-use super::status::{Role, Tracker};
+use super::status::{Recovery, Role, Tracker};
 use super::{Archiver, Event, ObjectKind};
 use crate::ArchiveError;
 use crate::format::{GroupRecord, ObjectWriter, Point, PointMark, point_key};
@@ -91,6 +91,9 @@ impl Archiver {
                 tracker.ignores_standby = is_refused;
             }
             let outcome = self.take_point(&office.meta).await;
+            if let Ok((point, _)) = &outcome {
+                self.show_recovery(&office.meta, point).await;
+            }
             let is_switching = self.is_demoted || role == Role::Demoted;
             due_ms = match &outcome {
                 Ok((point, _)) if is_switching && !(self.is_demoted && point.is_final) => {
@@ -145,6 +148,26 @@ impl Archiver {
         }
     }
 
+    async fn show_recovery(&self, meta: &MetadataState, newest: &Point) {
+        let Some(first) = meta.recovery.map(|recovery| recovery.point) else { return };
+        let is_known = self.shared.lock().status.as_ref().is_none_or(|at| at.recovery.is_some());
+        // Another archive lacks the first point. After a failure, the next point tries again.
+        let is_wanted = !is_known && newest.generations.contains(&first);
+        let found = if is_wanted { self.continued_point(first).await.ok() } else { None };
+
+        if let Some(tracker) = &mut self.shared.lock().status {
+            let recovery = found.map(|point| Recovery { point, partitions: 0, recovered: 0 });
+            tracker.recovery = tracker.recovery.or(recovery);
+            tracker.count_recovered(meta, newest);
+        }
+    }
+
+    async fn continued_point(&self, first: u64) -> Result<PointMark, ArchiveError> {
+        let number = self.archive.point(first).await?.parent;
+        let time_ms = self.archive.find_point(number).await?.map_or(0, |point| point.time_ms);
+        Ok(PointMark { number, time_ms })
+    }
+
     fn record_outcome(&self, outcome: Result<(Arc<Point>, Option<ArchiveError>), ArchiveError>) {
         if let Err(error) = &outcome {
             self.host.report(Event::Failed("create a point", error.clone()));
@@ -162,6 +185,10 @@ impl Archiver {
         }
 
         let Some(tracker) = &mut shared.status else { return };
+        tracker.source_cluster_id = match &outcome {
+            Err(ArchiveError::InUse(owner)) => Some(owner.clone()),
+            _ => None,
+        };
         match outcome {
             Ok((point, obstacle)) => tracker.created(&point, obstacle),
             Err(error) => tracker.failed(error),

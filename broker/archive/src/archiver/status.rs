@@ -55,6 +55,17 @@ impl Role {
     }
 }
 
+/// How a promoted cluster has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Recovery {
+    /// The point from which it continues. Its time is 0 once it is swept.
+    pub point: PointMark,
+    /// The partitions of that point which still exist, with the internal ones.
+    pub partitions: u32,
+    /// Those of them that have had a leader since.
+    pub recovered: u32,
+}
+
 /// The controller's report about the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
@@ -70,8 +81,11 @@ pub struct Status {
     pub role: Role,
     /// Whether the newest point is the last one of a demoted cluster.
     pub is_final: bool,
-    /// For a standby, the cluster that its promotion would replace.
+    /// The cluster that a promotion would replace: the source of a standby, or the owner of an
+    /// archive that is in use.
     pub source_cluster_id: String,
+    /// `None` unless the cluster is promoted, or is about to be.
+    pub recovery: Option<Recovery>,
     /// Monotonic time at which this controller has begun, ms.
     pub since_ms: u64,
 }
@@ -88,6 +102,7 @@ pub(super) struct Tracker {
     pub(super) source_cluster_id: Option<String>,
     /// Whether the settings ask for a standby, although the cluster has had topics.
     pub(super) ignores_standby: bool,
+    pub(super) recovery: Option<Recovery>,
 }
 
 impl Tracker {
@@ -101,6 +116,7 @@ impl Tracker {
             role: Role::Primary,
             source_cluster_id: None,
             ignores_standby: false,
+            recovery: None,
         }
     }
 
@@ -115,12 +131,40 @@ impl Tracker {
         self.verdict = Some((State::Current, String::new()));
     }
 
+    /// A promotion has come this far.
+    pub(super) fn promotes(&mut self, point: PointMark, step: &str, done: usize, all: usize) {
+        let text =
+            format!("the promotion of point {} {step} {done} of {all} partitions", point.number);
+        self.verdict = Some((State::Behind, text));
+        self.recovery = Some(Recovery { point, partitions: all as u32, recovered: 0 });
+    }
+
+    /// Counts the recovered groups that a leader of this cluster has journaled.
+    pub(super) fn count_recovered(&mut self, meta: &MetadataState, newest: &Point) {
+        let Some((shown, recovery)) = self.recovery.as_mut().zip(meta.recovery) else { return };
+        let is_inherited = |id: &&u64| (1..=recovery.last_id).contains(*id);
+        let records =
+            meta.groups.keys().filter(is_inherited).filter_map(|id| newest.groups.get(id));
+
+        let terms = Vec::from_iter(records.map(|record| record.leader_term));
+        shown.partitions = terms.len() as u32;
+        shown.recovered = terms.iter().filter(|term| **term > recovery.term).count() as u32;
+    }
+
     pub(super) fn created(&mut self, point: &Point, obstacle: Option<ArchiveError>) {
         self.found(point);
 
         let (behind, unproven) = (point.behind.len(), point.unproven.len());
+        let unfinished = self.recovery.filter(|at| at.recovered < at.partitions);
         self.verdict = Some(match obstacle {
             Some(error) => verdict_of(&error),
+            None if let Some(Recovery { point, partitions, recovered }) = unfinished => {
+                let number = point.number;
+                let text = format!(
+                    "{recovered} of {partitions} partitions are recovered from point {number}"
+                );
+                (State::Behind, text)
+            }
             None if behind > 0 => (
                 State::Behind,
                 format!("partitions whose records are still being uploaded: {behind}"),
@@ -135,6 +179,7 @@ impl Tracker {
     }
 
     pub(super) fn failed(&mut self, error: ArchiveError) {
+        self.recovery.take_if(|_| self.role == Role::Standby);
         self.verdict = Some(verdict_of(&error));
     }
 }
@@ -198,6 +243,7 @@ impl Archiver {
             role,
             is_final,
             source_cluster_id,
+            recovery: tracker.recovery,
             since_ms,
         })
     }

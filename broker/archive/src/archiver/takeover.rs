@@ -99,7 +99,8 @@ impl Archiver {
 
         let mut takeover = Takeover::new(source, own, chosen.generation()..newest.generation() + 1);
         let reader = &self.bulk_reader();
-        let mut groups = std::pin::pin!(self.read_groups(reader, chosen, takeover.groups()));
+        let mut groups =
+            std::pin::pin!(self.read_groups(reader, chosen, takeover.groups(), "has read"));
         while let Some((id, group, _memory)) = groups.try_next().await? {
             let record = chosen.groups.get(&id.0);
             let is_unproven = |group: RaftGroupId| chosen.unproven.contains(&group.0);
@@ -135,12 +136,13 @@ impl Archiver {
         Ok(first)
     }
 
-    /// A group that the point lacks begins with its empty checkpoint.
+    /// A group that the point lacks begins with its empty checkpoint. The status shows the `step`.
     fn read_groups<'a>(
         &'a self,
         reader: &'a Archive,
         point: &'a Point,
         groups: Vec<(RaftGroupId, Checkpoint)>,
+        step: &'static str,
     ) -> impl futures::Stream<Item = Result<Read, ArchiveError>> + 'a {
         let read = move |(id, base): (RaftGroupId, Checkpoint)| async move {
             if let Some(record) = point.groups.get(&id.0) {
@@ -153,7 +155,15 @@ impl Archiver {
             let memory: Box<dyn Send> = Box::new(());
             Ok((id, RecoveredGroup { base, entries: Vec::new(), machine }, memory))
         };
-        stream::iter(groups).map(read).buffer_unordered(GROUPS_MAX)
+
+        let all = groups.len();
+        let show = move |(earlier, outcome)| {
+            if let Some(tracker) = &mut self.shared.lock().status {
+                tracker.promotes(point.mark(), step, earlier + 1, all);
+            }
+            outcome
+        };
+        stream::iter(groups).map(read).buffer_unordered(GROUPS_MAX).enumerate().map(show)
     }
 
     /// Journals the entries that follow each group.
@@ -171,7 +181,8 @@ impl Archiver {
         let (mut journal, mut object) = new_journal();
         let mut records = BTreeMap::new();
 
-        let mut groups = std::pin::pin!(self.read_groups(reader, chosen, takeover.groups()));
+        let mut groups =
+            std::pin::pin!(self.read_groups(reader, chosen, takeover.groups(), "has prepared"));
         while let Some((id, group, _memory)) = groups.try_next().await? {
             let entries = takeover.entries(id, &group, mark.time_ms);
             let (index, term) =

@@ -61,6 +61,17 @@ pub struct ArchivePoint {
     pub time_ms: u64,
 }
 
+/// How a promoted cluster has begun.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct ArchiveRecovery {
+    /// The point from which it continues. Its time is 0 once it is deleted.
+    pub point: ArchivePoint,
+    /// The partitions of that point which still exist, with the internal ones.
+    pub partitions: u32,
+    /// Those of them that have had a leader since.
+    pub recovered: u32,
+}
+
 /// What the controller reports. Brokers of different versions exchange it as JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ArchiveStatus {
@@ -77,12 +88,15 @@ pub struct ArchiveStatus {
     /// What the cluster is to its archive.
     #[serde(default)]
     pub role: ArchiveRole,
-    /// Id of the cluster that has written a standby's source: the value for `standby.replaces`.
+    /// Id of the cluster that has written a standby's source, or an archive that is in use: the value for `standby.replaces`.
     #[serde(default)]
     pub source_cluster_id: String,
     /// The newest point is the last one of a demoted cluster.
     #[serde(default)]
     pub is_final: bool,
+    /// `None` unless the cluster is promoted, or is about to be.
+    #[serde(default)]
+    pub recovery: Option<ArchiveRecovery>,
     /// Monotonic time of the controller at which it has begun, ms.
     #[serde(skip)]
     pub since_ms: u64,

@@ -54,6 +54,11 @@ fn archive(status: ArchiveStatus) -> v1::ArchiveStatus {
         role: role.into(),
         source_cluster_id: status.source_cluster_id,
         is_final: status.is_final,
+        recovery: status.recovery.map(|recovery| v1::ArchiveRecovery {
+            point: Some(point(recovery.point)),
+            partitions: recovery.partitions,
+            recovered_partitions: recovery.recovered,
+        }),
     }
 }
 

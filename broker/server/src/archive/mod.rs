@@ -19,7 +19,9 @@ use weir_core::archive::ArchiveLimits;
 use weir_core::shards::FIRST_SHARD;
 use weir_engine::runtime::archive::ArchiveHook;
 use weir_engine::runtime::clock;
-use weir_engine::{ArchivePoint, ArchiveRole, ArchiveState, ArchiveStatus, Engine};
+use weir_engine::{
+    ArchivePoint, ArchiveRecovery, ArchiveRole, ArchiveState, ArchiveStatus, Engine,
+};
 use weir_settings_file::{self as settings, Archive};
 
 /// Tests set this variable, so that seconds and a few MiB produce every kind of object.
@@ -64,6 +66,11 @@ impl ArchiveHook for Hook {
             message: status.message,
             newest: status.newest.map(point),
             newest_exact: status.newest_exact.map(point),
+            recovery: status.recovery.map(|recovery| ArchiveRecovery {
+                point: point(recovery.point),
+                partitions: recovery.partitions,
+                recovered: recovery.recovered,
+            }),
             since_ms: status.since_ms,
         })
     }

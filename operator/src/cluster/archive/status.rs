@@ -57,6 +57,7 @@ pub(in crate::cluster) fn report(
         is_final: reported.is_final,
         newest: reported.newest.as_ref().map(point),
         newest_exact: reported.newest_exact.as_ref().map(point),
+        recovered_point: reported.recovery.and_then(|at| Some(at.point?.number as i64)),
         measured_at: time(now.as_second()),
     };
 
@@ -80,6 +81,7 @@ fn differ_only_in_points(old: &ArchiveStatus, new: &ArchiveStatus) -> bool {
     old.role == new.role
         && old.source_cluster_id == new.source_cluster_id
         && old.is_final == new.is_final
+        && old.recovered_point == new.recovered_point
 }
 
 fn role(role: ArchiveRole) -> Option<&'static str> {

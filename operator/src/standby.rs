@@ -1,6 +1,7 @@
 //! Decides whether a cluster accepts changes of topics, subscriptions, exchanges and queue policies.
 
 use crate::brokers::ClusterSnapshot;
+use crate::conditions::last_known;
 use crate::reason::{Blocked, Reason};
 use kube::ResourceExt as _;
 use weir_crds::StreamCluster;
@@ -19,12 +20,32 @@ pub(crate) fn check_primary(
         _ if cluster.spec.standby.is_some() && !is_past_standby(snapshot) => {
             "has spec.standby, and is not promoted yet; see its condition Archiving"
         }
+        _ if may_have_foreign_archive(cluster, snapshot) => {
+            "is empty, and may have to continue from the archive of another cluster; see its \
+             condition Archiving"
+        }
         ArchiveRole::Primary | ArchiveRole::Unspecified => return Ok(()),
     };
 
     let namespace = cluster.namespace().unwrap_or_default();
     let message = format!("StreamCluster {namespace}/{} {state}", cluster.name_any());
     Err(Blocked { reason: Reason::ClusterStandby, message })
+}
+
+/// Returns true if a cluster without topics has found another cluster's archive at its URL, or has
+/// not looked yet. That happens when a lost cluster is installed again with the same values.
+fn may_have_foreign_archive(cluster: &StreamCluster, snapshot: &ClusterSnapshot) -> bool {
+    if cluster.spec.archive.is_none() || is_past_standby(snapshot) {
+        return false;
+    }
+
+    let conditions = cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
+    let has_point = snapshot.metadata.archive.as_ref().is_some_and(|at| at.newest.is_some());
+    match last_known(conditions, "Archiving").map(|condition| condition.reason) {
+        Some(Reason::ArchiveInUse) => true,
+        Some(Reason::NotReported | Reason::Behind) => !has_point,
+        _ => false,
+    }
 }
 
 /// Returns false while the brokers may not know yet that they are a standby. One topic would keep
@@ -60,6 +81,27 @@ mod tests {
         for role in [ArchiveRole::Standby, ArchiveRole::Demoted, ArchiveRole::Fenced] {
             assert!(!accepts("{}", Some((role, ArchiveState::Current)), 1));
         }
+    }
+
+    #[test]
+    fn an_empty_cluster_gets_no_topic_until_it_knows_that_the_archive_is_no_other_clusters() {
+        use crate::conditions::{ConditionUpdate, merge};
+        let accepts = |reason, topics| {
+            let spec = serde_yaml_ng::from_str("archive: {url: 's3://a'}").unwrap();
+            let mut cluster = StreamCluster::new("default", spec);
+            let update = ConditionUpdate::new("Archiving", false, reason, "");
+            let conditions = merge(&[], vec![update], None, Default::default());
+            cluster.status.get_or_insert_default().conditions = conditions;
+
+            let mut snapshot = ClusterSnapshot::default();
+            snapshot.metadata.topics = vec![v1::Topic::default(); topics];
+            check_primary(&cluster, &snapshot).is_ok()
+        };
+
+        for reason in [Reason::NotReported, Reason::Behind, Reason::ArchiveInUse] {
+            assert!(!accepts(reason, 0) && accepts(reason, 1), "{reason:?}");
+        }
+        assert!(accepts(Reason::BucketUnreachable, 0) && accepts(Reason::SecretNotFound, 0));
     }
 
     #[test]

@@ -48,7 +48,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let known_id = before.cluster_id.clone().unwrap_or_default();
     let snapshot = seen.snapshot.as_deref();
     let cluster_id = snapshot.map_or(known_id, |s| s.metadata.cluster_id.clone());
-    let forms_anew = recovery::forms_anew(spec, seen, &cluster_id);
+    let forms_anew = recovery::forms_anew(cluster, seen, &cluster_id);
     let had = seen.pods_wanted.unwrap_or(spec.brokers);
     let mut repair = repair::plan(spec, names, seen, now);
     let brokers = spec.brokers + i32::from(repair.has_spare);
@@ -115,11 +115,15 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let is_successor = before.cluster_id.as_ref().is_some_and(|id| *id != cluster_id);
     let rebuilt = snapshot.filter(|_| !is_successor).map(|s| rebuilt(&before.members, s));
     let rebuilt = rebuilt.unwrap_or_default();
-    let recovery_obstacle = recovery::obstacle(spec, seen, &cluster_id);
+    let recovery_obstacle = recovery::obstacle(cluster, seen, &cluster_id);
     let moving = snapshot.map(|s| moves(s, names)).unwrap_or_default();
     let mut conditions = conditions(&health, spec.brokers, seen, &moving, &roll);
     let cause = cause::first(names, seen, pods).or_else(|| cause::terminating(seen, now));
     cause.iter().for_each(|cause| explain(&mut conditions, cause));
+    let unreachable = conditions.iter_mut().find(|c| c.reason == Reason::Unreachable);
+    if let Some((ready, hint)) = unreachable.zip(recovery::hint(cluster, seen, &cluster_id)) {
+        ready.message = format!("{}; {hint}", ready.message);
+    }
     conditions.extend(colocated(seen, pods, &before.conditions));
     conditions.extend(memory_unlimited(seen));
     conditions.extend(data_loss::condition(spec, health.formed && health.leaderless == 0));

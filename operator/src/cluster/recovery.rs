@@ -9,11 +9,24 @@ use super::build::Children;
 use super::names::REPLACED_ANNOTATION;
 use super::seen::Seen;
 use super::status::listed;
-use weir_crds::StreamClusterSpec;
+use weir_crds::StreamCluster;
 
-fn is_asked(spec: &StreamClusterSpec, seen: &Seen, known_id: &str) -> bool {
-    let replaces = spec.standby.as_ref().and_then(|standby| standby.replaces.as_deref());
-    seen.snapshot.is_none() && replaces == Some(known_id)
+/// Returns the id of the cluster whose archive the known one has found at its URL.
+fn archive_owner(cluster: &StreamCluster) -> Option<&str> {
+    let archive = cluster.status.as_ref()?.archive.as_ref()?;
+    archive.source_cluster_id.as_deref().filter(|_| archive.role.as_deref() == Some("Primary"))
+}
+
+/// A cluster that was formed by mistake beside the archive of a lost one makes way for its promotion.
+fn is_asked(cluster: &StreamCluster, seen: &Seen, known_id: &str) -> bool {
+    let replaces = cluster.spec.standby.as_ref().and_then(|standby| standby.replaces.as_deref());
+    let is_named = replaces.is_some_and(|id| id == known_id || Some(id) == archive_owner(cluster));
+    seen.snapshot.is_none() && is_named
+}
+
+/// A broker with an empty disk responds only once it belongs to a cluster.
+fn is_silent(seen: &Seen) -> bool {
+    seen.reports.is_empty() && seen.pods.iter().all(|pod| !pod.ready)
 }
 
 fn has_begun(seen: &Seen, known_id: &str) -> bool {
@@ -21,16 +34,31 @@ fn has_begun(seen: &Seen, known_id: &str) -> bool {
 }
 
 /// Returns true if the brokers may form a new cluster in place of the known one.
-pub(super) fn forms_anew(spec: &StreamClusterSpec, seen: &Seen, known_id: &str) -> bool {
-    // A broker with an empty disk responds only once it belongs to a cluster.
-    let is_silent = seen.reports.is_empty() && seen.pods.iter().all(|pod| !pod.ready);
-    is_asked(spec, seen, known_id) && (is_silent || has_begun(seen, known_id))
+pub(super) fn forms_anew(cluster: &StreamCluster, seen: &Seen, known_id: &str) -> bool {
+    is_asked(cluster, seen, known_id) && (is_silent(seen) || has_begun(seen, known_id))
+}
+
+/// Explains the silence of brokers that may have lost all volumes.
+pub(super) fn hint(cluster: &StreamCluster, seen: &Seen, known_id: &str) -> Option<String> {
+    let has_pods = !known_id.is_empty() && !seen.pods.is_empty() && seen.snapshot.is_none();
+    if !has_pods || !is_silent(seen) || is_asked(cluster, seen, known_id) {
+        return None;
+    }
+
+    let owner = archive_owner(cluster).unwrap_or(known_id);
+    let remedy = match cluster.spec.archive {
+        Some(_) => format!("set spec.standby to {{promote: exact, replaces: {owner}}}"),
+        None => "see docs/operations/recovery.md".to_owned(),
+    };
+    Some(format!(
+        "brokers with empty disks wait for cluster {known_id}, so if all volumes are lost, {remedy}"
+    ))
 }
 
 /// Explains why no new cluster is formed although the spec asks for one.
-pub(super) fn obstacle(spec: &StreamClusterSpec, seen: &Seen, known_id: &str) -> Option<String> {
+pub(super) fn obstacle(cluster: &StreamCluster, seen: &Seen, known_id: &str) -> Option<String> {
     let members = Vec::from_iter(seen.reports.keys().cloned());
-    (is_asked(spec, seen, known_id) && !members.is_empty()).then(|| {
+    (is_asked(cluster, seen, known_id) && !members.is_empty()).then(|| {
         format!(
             "spec.standby forms a new cluster only from empty volumes, and {} belong to a cluster",
             listed(&members)

@@ -74,3 +74,24 @@ fn the_new_cluster_never_gets_the_old_id_and_is_not_rolled() {
         assert_eq!(plan.status.cluster_id.as_deref(), Some("c2"));
     }
 }
+
+#[test]
+fn silent_brokers_name_their_cluster_and_the_way_to_its_archive() {
+    let message = |seen: &Seen| decide("null", seen).conditions[0].message.clone();
+    assert!(message(&silent(3)).ends_with("{promote: exact, replaces: c1}"));
+    assert!(!message(&seen(3, snapshot(3))).contains("replaces"));
+}
+
+#[test]
+fn a_cluster_beside_the_archive_of_a_lost_one_makes_way_for_its_promotion() {
+    for (role, expected) in [("Primary", ("", Some("c1"))), ("Standby", ("c1", None))] {
+        let spec = spec("{archive: {url: 's3://a'}, standby: {promote: exact, replaces: lost}}");
+        let mut cluster = StreamCluster::new("default", spec);
+        let status = serde_json::json!({"clusterId": "c1", "archive": {"url": "s3://a",
+            "role": role, "sourceClusterId": "lost", "measuredAt": "2027-01-01T00:00:00Z"}});
+        cluster.status = serde_json::from_value(status).unwrap();
+
+        let plan = plan(&cluster, &NAMES(), &silent(3), Timestamp::from_second(10_000).unwrap());
+        assert_eq!(ids(&plan), expected);
+    }
+}

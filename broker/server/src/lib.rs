@@ -314,6 +314,13 @@ fn start_core(
     }
     if let Some(known) = core.metadata().broker(broker).filter(|b| b.name != config.name) {
         let given = &config.name;
+        anyhow::ensure!(
+            core.metadata().broker_named(given).is_none(),
+            "{} has the data of {}, and {given} is another broker of the cluster; give each broker \
+             its own volume again, their data is intact",
+            config.data.display(),
+            known.name
+        );
         tracing::warn!(
             name = known.name,
             given,

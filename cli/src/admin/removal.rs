@@ -5,7 +5,7 @@ use weir_admin::redrive::read_by;
 use weir_admin::survey::partition_count;
 use weir_admin::words::{listed, size};
 use weir_client::consumer::From;
-use weir_client::{Client, Error};
+use weir_client::{Client, Cluster, Error};
 use weir_proto::v1;
 
 /// Remark about an object that a resource declares.
@@ -67,6 +67,21 @@ pub(super) async fn of_subscription(client: &Client, name: &str) -> Result<Strin
         text += &format!("\nIt also deletes its snapshots: {}.", listed(&snapshots));
     }
     Ok(text + if found.owner_uid.is_empty() { "" } else { DECLARED })
+}
+
+/// Fails if a topic or a subscription was replaced while the user read the question.
+pub(super) async fn check_unchanged(
+    client: &Client,
+    name: &str,
+    id_in: impl Fn(&Cluster) -> Option<u64>,
+) -> anyhow::Result<()> {
+    let described = id_in(&client.cluster());
+    let present = id_in(&*client.refresh().await?);
+    anyhow::ensure!(
+        present.is_none() || present == described,
+        "{name} was deleted and created again meanwhile; nothing was changed"
+    );
+    Ok(())
 }
 
 /// `to` is `None` for a snapshot.

@@ -70,6 +70,8 @@ pub(crate) async fn subscription(
         Subscription::Delete { of: SubscriptionName { name }, confirm } => {
             if confirm.asks() {
                 confirm.require(removal::of_subscription(client, &name).await?, output)?;
+                removal::check_unchanged(client, &name, |all| Some(all.subscription(&name)?.id))
+                    .await?;
             }
             let request = deletion(&name);
             await_version(client, client.admin().await?.delete_subscription(request).await).await?;

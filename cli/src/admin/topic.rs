@@ -217,6 +217,7 @@ pub(crate) async fn topic(
             }
             if confirm.asks() {
                 confirm.require(removal::of_topic(client, &name).await?, output)?;
+                removal::check_unchanged(client, &name, |all| Some(all.topic(&name)?.id)).await?;
             }
             await_version(client, client.admin().await?.delete_topic(deletion(&name)).await)
                 .await?;

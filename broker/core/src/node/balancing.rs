@@ -86,7 +86,7 @@ impl Node {
         manual::check(planner, &self.situation(), id, wanted)
     }
 
-    /// As [`Self::command`], but the controller chooses the brokers of new stored partitions anew.
+    /// As [`Self::command`], but the controller chooses the brokers of new partitions anew.
     pub fn place_and_propose(&mut self, ticket: Ticket, command: &mut Command) {
         let Some(mut control) = self.take_control() else { return self.command(ticket, command) };
         let applied = self.groups[&METADATA_GROUP].applied();

@@ -175,6 +175,11 @@ impl GroupLog {
         self.failed.borrow_mut().take()
     }
 
+    /// Keeps a read that has failed outside Raft, so that it is reported and repaired, too.
+    pub(crate) fn note_failed(&self, error: StoreError) {
+        *self.failed.borrow_mut() = Some(error);
+    }
+
     /// Drops all requested reads and their results, because leadership was lost or the log was
     /// replaced.
     pub(crate) fn forget_fetches(&self) {

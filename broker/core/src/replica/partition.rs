@@ -138,8 +138,10 @@ impl Replica {
         let held = || tail.index_of(offset).and_then(|index| tail.entries(index, index + 1, 0));
         let stored = || {
             let store = self.log().store();
-            let index = store.locate_offset(self.id, offset).ok()??;
-            store.entries(self.id, index, index + 1, 0).ok()
+            let read = |index| store.entries(self.id, index, index + 1, 0);
+            let found =
+                store.locate_offset(self.id, offset).and_then(|at| at.map(read).transpose());
+            found.map_err(|error| self.log().note_failed(error)).ok()?
         };
         among(&self.raft.raft.raft_log.unstable.entries).or_else(|| among(&held().or_else(stored)?))
     }

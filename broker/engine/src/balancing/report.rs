@@ -168,12 +168,21 @@ fn unmet_goal(unmet: &status::UnmetGoal, meta: &Metadata) -> UnmetGoal {
     {
         cause = format!("{cause} (partition {partition} of {topic})");
     }
+
+    // A replica stays in its zone, so brokers elsewhere would not help.
+    let zone = meta.broker(unmet.broker).map_or("", |broker| &broker.rack);
+    let remedy = match unmet.cause {
+        UnmetCause::NoSpace if !zone.is_empty() => {
+            format!("add brokers in zone {zone}, or enlarge the volumes")
+        }
+        _ => remedy.to_owned(),
+    };
     UnmetGoal {
         goal: name_of(unmet.goal),
         broker: unmet.broker.0,
         percent: unmet.percent,
         cause,
-        remedy: remedy.to_owned(),
+        remedy,
     }
 }
 

@@ -1643,12 +1643,29 @@ pub struct ArchiveStatus {
     pub newest_exact: ::core::option::Option<ArchivePoint>,
     #[prost(enumeration = "ArchiveRole", tag = "6")]
     pub role: i32,
-    /// Id of the cluster that has written a standby's source: the value for `standby.replaces`.
+    /// Id of the cluster that has written a standby's source, or an archive that is in use: the value
+    /// for `standby.replaces`.
     #[prost(string, tag = "7")]
     pub source_cluster_id: ::prost::alloc::string::String,
     /// True if the newest point is the last one of a demoted cluster.
     #[prost(bool, tag = "8")]
     pub is_final: bool,
+    /// Absent unless the cluster is promoted, or is about to be.
+    #[prost(message, optional, tag = "9")]
+    pub recovery: ::core::option::Option<ArchiveRecovery>,
+}
+/// How a promoted cluster has begun.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ArchiveRecovery {
+    /// The point from which it continues. Its time is 0 once the point has left the history.
+    #[prost(message, optional, tag = "1")]
+    pub point: ::core::option::Option<ArchivePoint>,
+    /// The partitions of that point which still exist, with the internal ones.
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    /// Those of them that have had a leader since.
+    #[prost(uint32, tag = "3")]
+    pub recovered_partitions: u32,
 }
 /// A state of the whole cluster that the archive holds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2,16 +2,17 @@
 //! read back before its records leave the disks. Each new leader looks for all segments of its
 //! partition, and so does every leader after a sign that the bucket has lost objects.
 
-use super::messages::{Obstacle, QuestionKind};
+use super::messages::{Obstacle, QuestionKind, ReplyKind};
 use super::{Archiver, Event};
 use crate::format::{SEGMENTS, segment_key, segment_of};
 use crate::reader::Unreadable;
 use crate::{Archive, ArchiveError};
+use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use std::collections::BTreeMap;
 use weir_core::archive::eviction::Listed;
 use weir_core::archive::segments::{Segment, SegmentName};
-use weir_core::ids::RaftGroupId;
+use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::Node;
 
 /// Time between two searches for cuts while none is wanted.
@@ -64,7 +65,7 @@ impl Checks {
         let worst = lacks.min_by_key(|at| at.trim.is_none());
         Some(match worst {
             Some(Lack { error, trim: Some(trim), .. }) => Obstacle::Unsuitable(format!(
-                "{error}, and its leader lacks some of these records; put the object back, or give \
+                "{error}, and no running replica has all of these records; put the object back, or give \
                  up those and all earlier ones with weir topic trim {trim}"
             )),
             Some(Lack { error, .. }) => {
@@ -302,7 +303,9 @@ impl Archiver {
             return Ok(None);
         }
 
-        let Listed { group, segments, .. } = listed.clone();
+        let Listed { group, segments, offsets } = listed.clone();
+        let starts =
+            Vec::from_iter(lost.iter().map(|at| at.segment.extent.start.max(offsets.start)));
         let replace = move |node: &mut Node| {
             let outcomes = lost.into_iter().filter_map(|Unreadable { segment, error }| {
                 let entry = segments.iter().find(|at| at.extent.end >= segment.extent.end)?;
@@ -320,7 +323,44 @@ impl Archiver {
         };
         let worst = self.host.in_shard(self.host.shards().of(group), replace).await?;
 
-        Ok(worst.map(|(trim, error)| self.report_lack(error, trim)))
+        let Some((mut trim, error)) = worst else { return Ok(None) };
+        if trim.is_some() && self.hand_to_holder(group, &starts).await? {
+            trim = None;
+        }
+        Ok(Some(self.report_lack(error, trim)))
+    }
+
+    /// Passes the leadership to an older replica that has a lost segment's records, which begin at
+    /// one of these offsets, while this one lacks them. Returns false if there is none.
+    async fn hand_to_holder(
+        &self,
+        group: RaftGroupId,
+        starts: &[u64],
+    ) -> Result<bool, ArchiveError> {
+        let shard = self.host.shards().of(group);
+        let holders = self.host.in_shard(shard, move |node| node.holders(group)).await?;
+        let ask = async |broker: BrokerId| {
+            let reply = self.ask(broker, QuestionKind::LocalStart(group.0));
+            match self.host.within(ROUND_MS, reply).await {
+                Some(Ok(ReplyKind::Offset(start))) => Some((start, broker)),
+                _ => None,
+            }
+        };
+        let oldest = join_all(holders.into_iter().map(ask)).await.into_iter().flatten().min();
+
+        let own = self.local_start(group).await.unwrap_or(0);
+        let helps = |(start, _): &(u64, _)| starts.iter().any(|at| (*start..own).contains(at));
+        let Some((_, holder)) = oldest.filter(helps) else { return Ok(false) };
+        self.host.in_shard(shard, move |node| node.transfer_leadership(group, holder)).await?;
+        Ok(true)
+    }
+
+    pub(super) async fn local_start(&self, group: RaftGroupId) -> Option<u64> {
+        let read = move |node: &mut Node| {
+            let log = node.group(group)?.log();
+            log.oldest().map(|_| log.tail().local_start())
+        };
+        self.host.in_shard(self.host.shards().of(group), read).await.ok()?
     }
 
     fn report_lack(&self, error: ArchiveError, trim: Option<String>) -> Lack {

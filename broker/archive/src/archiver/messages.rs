@@ -12,7 +12,7 @@ use weir_core::ids::RaftGroupId;
 pub(super) struct Question {
     #[prost(uint64, tag = "1")]
     pub(super) from: u64,
-    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub(super) kind: Option<QuestionKind>,
 }
 
@@ -35,6 +35,9 @@ pub(super) enum QuestionKind {
     /// Asks a leader to replace the segments with these offsets.
     #[prost(message, tag = "8")]
     Replace(GroupOffsets),
+    /// Asks for the first offset that a replica of this group has on its disk.
+    #[prost(uint64, tag = "9")]
+    LocalStart(u64),
 }
 
 #[derive(Clone, prost::Message)]
@@ -102,7 +105,7 @@ pub(super) struct GroupOrder {
 
 #[derive(Clone, prost::Message)]
 pub(super) struct Reply {
-    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "ReplyKind", tags = "1, 2, 3, 4, 5, 6")]
     pub(super) kind: Option<ReplyKind>,
 }
 
@@ -118,6 +121,8 @@ pub(super) enum ReplyKind {
     Journaled(Journaled),
     #[prost(message, tag = "5")]
     Cold(ColdGroup),
+    #[prost(uint64, tag = "6")]
+    Offset(u64),
 }
 
 /// A partition with cold records.
@@ -198,7 +203,7 @@ impl ReplyKind {
             Self::Present(_) => Some(Answer::Present),
             Self::Paused(closing) => Some(Answer::Paused(ClosingId(closing))),
             Self::Report(report) => Some(Answer::Report(report)),
-            Self::Journaled(_) | Self::Cold(_) => None,
+            Self::Journaled(_) | Self::Cold(_) | Self::Offset(_) => None,
         }
     }
 }

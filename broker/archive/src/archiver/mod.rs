@@ -45,7 +45,7 @@ use prost::Message as _;
 use std::sync::Arc;
 use weir_core::archive::ArchiveLimits;
 use weir_core::archive::points::{CallId, ClosingId, PointLimits, Request};
-use weir_core::ids::BrokerId;
+use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::node::Node;
 
 /// Limit of the journals that stay in memory while many groups are read.
@@ -165,6 +165,9 @@ impl Archiver {
             }
             QuestionKind::FindCold(except) => {
                 return self.find_cold(except).await.map(ReplyKind::Cold);
+            }
+            QuestionKind::LocalStart(group) => {
+                return self.local_start(RaftGroupId(group)).await.map(ReplyKind::Offset);
             }
             QuestionKind::RollCall(call) => (call, Request::RollCall),
             QuestionKind::Pause(pause) => (pause.call, Request::Pause { ms: pause.ms }),

@@ -195,8 +195,9 @@ impl Node {
     /// Begins to transfer the leadership of a group to the replica of another broker.
     pub fn transfer_leadership(&mut self, id: RaftGroupId, to: BrokerId) {
         self.wake(id); // only an awake group sends the request, and gives it up in time
-        let replicas = self.meta.assignment(id).map_or(&[][..], |assignment| &assignment.replicas);
-        let replica = replicas.iter().find(|replica| replica.broker == to.0);
+        let assignment = self.meta.assignment(id).into_iter();
+        let mut replicas = assignment.flat_map(|group| group.replicas.iter().chain(&group.leaving));
+        let replica = replicas.find(|replica| replica.broker == to.0);
         if let Some((group, replica)) = self.groups.get_mut(&id).zip(replica) {
             group.transfer(replica.id, TransferCause::Requested);
         }
@@ -635,7 +636,7 @@ fn balance(
     let broker = BrokerId(preferred.broker);
     let factor = group.hand_backs.factor(broker, now_ms).max(group.timeout_factor());
     let is_due = now_ms - group.leader_since_ms >= after_ms.saturating_mul(factor.into());
-    if is_due && group.caught_up(preferred.id) {
+    if is_due && group.caught_up(preferred.id) && !group.replaces_lost_segments() {
         group.leader_since_ms = 0;
         group.hand_backs.add(broker, now_ms);
         group.transfer(preferred.id, TransferCause::PreferredLeader);

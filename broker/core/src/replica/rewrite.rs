@@ -29,6 +29,11 @@ impl Replica {
         self.current_rewrite().is_some_and(|rewrite| !rewrite.offsets.is_empty())
     }
 
+    /// Returns true while this leader uploads records again that newer replicas may lack.
+    pub(crate) fn replaces_lost_segments(&self) -> bool {
+        self.has_cold_records() && (self.is_rewriting() || self.archive.patch.is_some())
+    }
+
     fn current_rewrite(&self) -> Option<&Rewrite> {
         let archive = self.machine().partition()?.segments.archive();
         self.rewrite.as_ref().filter(|rewrite| rewrite.office == (archive, self.term()))

@@ -204,6 +204,24 @@ fn simultaneous_creations_are_spread_and_avoid_a_full_disk() {
 }
 
 #[test]
+fn simultaneous_memory_topics_are_spread() {
+    let cluster = Cluster::new("   ");
+    let mut creations = Creations::default();
+    let mut counts = [0; 3];
+    for index in 1..=9 {
+        let mut topic = cluster.creation(1, 1);
+        topic.spec.memory = true;
+        let mut command = CommandKind::ApplyTopic(topic);
+        let placed = creations.place(&cluster.situation(), &cluster.planner.usage, 0, &mut command);
+        creations.proposed(index, placed.unwrap());
+
+        let CommandKind::ApplyTopic(topic) = command else { unreachable!() };
+        counts[topic.placements[0].brokers[0] as usize - 1] += 1;
+    }
+    assert_eq!(counts, [3; 3]);
+}
+
+#[test]
 fn a_new_topic_is_not_gathered_on_a_new_broker() {
     let mut cluster = Cluster::new("   ");
     cluster.add_topic(30, 1, |_| (0, 0));

@@ -9,7 +9,7 @@ use kube::runtime::reflector::store::Writer;
 use kube::runtime::watcher::Event;
 use serde_json::{Value, json};
 use weir_crds::StreamCluster;
-use weir_operator::health::{Health, ResourceState, Resources};
+use weir_operator::health::{ClusterState, Health, ResourceState, Resources};
 
 async fn stoppable() -> World {
     let mut world = settled().await;
@@ -93,7 +93,10 @@ async fn a_hibernated_cluster_has_its_gauge_and_does_not_count_as_unready() {
         assert!(health.metrics().contains(&series));
     }
 
-    health.report_hibernations(Box::new(|| vec![(["shop".into(), "a".into()], true)]));
+    health.report_clusters(Box::new(|| {
+        let (namespace, name) = ("shop".into(), "a".into());
+        vec![ClusterState { namespace, name, is_hibernated: true, findings: Vec::new() }]
+    }));
     let series = r#"weir_operator_cluster_hibernated{cluster="a",cluster_namespace="shop"} 1"#;
     assert!(health.metrics().contains(series));
 }

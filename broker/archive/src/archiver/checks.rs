@@ -1,6 +1,7 @@
 //! Checks that the bucket still has the segments of the partitions that are led here. A segment is
 //! read back before its records leave the disks. Each new leader looks for all segments of its
-//! partition, and so does every leader after a sign that the bucket has lost objects.
+//! partition, and so does every leader after a sign that the bucket has lost objects. In between,
+//! the partitions take turns.
 
 use super::messages::{Obstacle, QuestionKind, ReplyKind};
 use super::{Archiver, Event};
@@ -25,6 +26,8 @@ const GROUPS_MAX: usize = 8;
 const SEGMENTS_PER_CUT: usize = 4;
 /// Intervals between two checks of a partition whose lost records are on no disk here.
 const LOST_INTERVALS: u64 = 6;
+/// Segments of a partition for which the next turn waits a further interval. They have about one index.
+const SEGMENTS_PER_INTERVAL: u64 = 64;
 
 /// The sizes of the segments that the bucket has of one group.
 pub(super) type Sizes = BTreeMap<SegmentName, u64>;
@@ -237,6 +240,8 @@ impl Archiver {
     pub(super) async fn find_losses(&self) {
         // By group: the archive, the term and the doubts of its last check.
         let mut checked = BTreeMap::new();
+        // The partition that had the last turn, and the monotonic time of the next.
+        let (mut turn, mut turn_ms) = (RaftGroupId(0), 0);
         loop {
             self.host.sleep(ROUND_MS).await;
             let (archive, doubts) = {
@@ -248,6 +253,12 @@ impl Archiver {
                 led.into_iter().map(|(group, term)| (group, (archive, term, doubts))),
             );
             checked.retain(|group, _| due.contains_key(group));
+            if self.host.now_ms() >= turn_ms {
+                let later = checked.keys().find(|group| **group > turn);
+                turn = later.or(checked.keys().next()).copied().unwrap_or(turn);
+                turn_ms = self.host.now_ms() + self.settings.interval_ms;
+                checked.remove(&turn);
+            }
             {
                 let now_ms = self.host.now_ms();
                 let missing = &mut self.shared.lock().checks.missing;
@@ -266,7 +277,12 @@ impl Archiver {
             while failure.is_none()
                 && let Some((group, check, outcome)) = outcomes.next().await
             {
-                checked.extend(outcome.is_ok().then_some((group, check)));
+                if let Ok(segments) = outcome {
+                    checked.insert(group, check);
+                    let intervals =
+                        if group == turn { segments / SEGMENTS_PER_INTERVAL } else { 0 };
+                    turn_ms += intervals * self.settings.interval_ms;
+                }
                 failure = outcome.err();
             }
             match failure {
@@ -276,21 +292,23 @@ impl Archiver {
         }
     }
 
-    async fn find_loss(&self, archive: u64, group: RaftGroupId) -> Result<(), ArchiveError> {
+    /// Returns the number of the partition's segments in the bucket.
+    async fn find_loss(&self, archive: u64, group: RaftGroupId) -> Result<u64, ArchiveError> {
         let list = move |node: &mut Node| node.listed_segments(group, archive);
         let Some(listed) = self.host.in_shard(self.host.shards().of(group), list).await? else {
-            return Ok(());
+            return Ok(0);
         };
 
         let mut sizes = self.archive.sizes(&format!("{SEGMENTS}/{group}")).await?;
         let found = sizes.entry(group).or_default();
+        let count = found.len() as u64;
         let lost = self.archive.find_missing(group, &listed.segments, listed.offsets.start, found);
         let lack = self.replace_lost(&listed, lost.await?).await?;
 
         let missing = &mut self.shared.lock().checks.missing;
         missing.remove(&group);
         missing.extend(lack.map(|lack| (group, lack)));
-        Ok(())
+        Ok(count)
     }
 
     /// Has the records of lost segments uploaded again. Returns the worst loss that still matters.

@@ -130,6 +130,7 @@ impl World {
             }
             self.run(500, Faults::None);
             self.heal();
+            self.repair_awaited_bucket();
             let waited = self.now - begun;
             assert!(
                 waited < limit_ms,
@@ -139,7 +140,7 @@ impl World {
         }
     }
 
-    fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let group = |g: &Replica| {
             let (leader, asleep) =
                 (g.leader().map_or(0, |l| l.0), if g.is_asleep() { " asleep" } else { "" });

@@ -1,7 +1,7 @@
 //! Random schedules. A failing seed is printed; run it again with `make sim SEED=n`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::{RefUnwindSafe, catch_unwind};
+use std::panic::{AssertUnwindSafe, RefUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use weir_archive::archiver::{Promotion, Settings};
 use weir_core::archive::ArchiveLimits;
@@ -349,22 +349,50 @@ fn memory_topics_stay_off_the_disk_and_use_no_offset_twice_whatever_breaks() {
     assert!(gone > 0 || counts.len() < 20);
 }
 
-/// Has a fifth as many schedules as the test of records, or `MISTAKE_RUNS`.
-#[test]
-fn no_mistake_loses_a_record_and_undoing_it_is_enough() {
-    let count = number("MISTAKE_RUNS").unwrap_or(runs().div_ceil(5));
+/// Runs `count` schedules, which go through each mistake and each pair of different ones in turn.
+/// All `expected` events must occur in a hundred.
+fn run_mistakes(count: u64, all: &[Mistake], world: fn(u64) -> World, expected: &[&str]) {
     let results = schedules(count, |seed| {
-        let mut world = World::new(seed, 5, 3).varied();
+        let pair = [seed as usize, seed as usize / all.len()].map(|at| all[at % all.len()]);
+        let mistakes = &pair[..if pair[0] == pair[1] { 1 } else { 2 }];
+        let mut world = world(seed);
         world.settle();
-        world.err(Mistake::ALL[seed as usize % Mistake::ALL.len()]);
-        world.finish();
+
+        let outcome = catch_unwind(AssertUnwindSafe(|| world.err(mistakes)));
+        assert!(outcome.is_ok(), "after {mistakes:?}");
         world.faults
     });
 
     let sum = |kind| (kind, results.iter().filter_map(|faults| faults.get(kind)).sum::<u64>());
-    let sums = BTreeMap::from(["returned volume", "move without space"].map(sum));
+    let sums = BTreeMap::from_iter(expected.iter().copied().map(sum));
     println!("{} schedules with mistakes: {sums:?}", results.len());
     assert!(sums.values().all(|sum| *sum > 0) || results.len() < 100);
+}
+
+fn mistake_runs() -> u64 {
+    number("MISTAKE_RUNS").unwrap_or(runs().div_ceil(5))
+}
+
+/// Has a fifth as many schedules as the test of records, or `MISTAKE_RUNS`.
+#[test]
+fn no_mistake_with_brokers_loses_a_record_and_undoing_it_is_enough() {
+    let expected = ["returned volume", "move without space", "removed broker"];
+    let world = |seed| World::new(seed, 5, 3).varied();
+    run_mistakes(mistake_runs(), Mistake::OF_BROKERS, world, &expected);
+}
+
+/// Has half as many schedules as the test above.
+#[test]
+fn no_mistake_with_an_archive_loses_a_record_or_is_reported_as_current() {
+    let world = |seed: u64| {
+        // With a long history, no sweep comes across a lost object.
+        let history_ms = if seed.is_multiple_of(2) { 2_000 } else { 1 << 40 };
+        let limits = ArchiveLimits { object_bytes: 20_000, ..small_settings().limits };
+        let settings = Settings { history_ms, limits, ..small_settings() };
+        World::new(seed, 5, 3).varied().with_archive(settings)
+    };
+    let expected = ["returned objects", "reported trouble of the archive"];
+    run_mistakes(mistake_runs().div_ceil(2), Mistake::WITH_ARCHIVE, world, &expected);
 }
 
 /// Returns the reasons for which partitions have moved.
@@ -483,7 +511,7 @@ fn run_with_archive(seed: u64) -> World {
 /// Has a twentieth as many schedules as the test of records, or a quarter of `MISTAKE_RUNS`.
 #[test]
 fn no_record_leaves_the_disks_for_a_deleted_segment() {
-    let count = number("MISTAKE_RUNS").unwrap_or(runs().div_ceil(5)).div_ceil(4);
+    let count = mistake_runs().div_ceil(4);
     let deleted = schedules(count, |seed| {
         let local_bytes = [1, 10_000, 30_000][seed as usize % 3];
         let world =

@@ -36,6 +36,11 @@ impl Bucket {
         self.0.path().join("link")
     }
 
+    /// Returns the folder itself, also while the bucket is disconnected.
+    pub(crate) fn objects(&self) -> PathBuf {
+        self.0.path().join("objects")
+    }
+
     pub(crate) fn url(&self) -> String {
         format!("file://{}", self.path().display())
     }

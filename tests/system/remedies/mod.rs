@@ -11,6 +11,7 @@ mod groups;
 mod latency;
 mod load;
 mod messages;
+mod mistakes;
 mod revocations;
 mod site;
 mod space;

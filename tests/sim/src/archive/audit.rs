@@ -23,6 +23,8 @@ pub(super) struct Audit {
     pub(super) copied_horizon: u64,
     /// Whether the bucket has been full, so that points may be swept before one records that.
     pub(super) was_full: bool,
+    /// Whether a person has changed the bucket, after which nothing is checked here.
+    pub(super) has_ended: bool,
     /// The newest record of each group, with the keys that it needs.
     pub(super) newest: BTreeMap<RaftGroupId, (GroupRecord, BTreeSet<String>)>,
     /// The batches of the segments that were checked, by key.
@@ -41,7 +43,9 @@ impl Audit {
 impl World {
     /// Reads a new point whole.
     pub(super) fn check_creation(&mut self, key: &str) {
-        let Some(number) = point_number(key) else { return };
+        let Some(number) = point_number(key).filter(|_| !self.archiving().audit.has_ended) else {
+            return;
+        };
         let archive = Archive::new(Inspection::of(&self.bucket()));
         let read = |number| at_once(archive.point(number)).expect("it exists");
 
@@ -138,7 +142,10 @@ impl World {
         let mut segments = Vec::new();
         for segment in listed.into_iter().flatten() {
             keys.insert(segment_key(id, segment.name));
-            segments.push(self.checked_segment(&archive, id, &segment));
+            // A point that was under way at an accepted loss has batches that the oracle has dropped.
+            if !self.precedes_loss(id, record) {
+                segments.push(self.checked_segment(&archive, id, &segment));
+            }
         }
 
         if record.base.number < point.number {
@@ -187,7 +194,17 @@ impl World {
         let Audit { points, was_full, .. } = &archiving.audit;
 
         let is_old = |at: &Point| now_ms.saturating_sub(at.time_ms) > archiving.settings.history_ms;
+        let source = archiving.succession.as_ref().and_then(|at| at.source.as_ref());
+        let is_swept_there = |source| {
+            let numbers = at_once(Archive::new(Inspection::of(source)).point_numbers());
+            let newest = numbers.expect("memory").pop().expect("it has a point");
+            number
+                < at_once(Archive::new(Inspection::of(source)).point(newest))
+                    .expect("it exists")
+                    .horizon
+        };
         number < archiving.audit.horizon()
+            || *was_full && source.is_some_and(is_swept_there)
             || *was_full
                 && points.iter().any(|point| point.number == number && is_old(point))
                 && points.iter().any(|point| point.number > number && point.is_exact())
@@ -195,6 +212,9 @@ impl World {
 
     /// Neither a recoverable point nor the present state may need the object.
     pub(super) fn check_deletion(&mut self, key: &str) {
+        if self.archiving().audit.has_ended {
+            return;
+        }
         if let Some(&point) = self.archiving().audit.needed_by.get(key) {
             assert!(self.is_expired(point), "{key} is deleted, although point {point} needs it");
         }
@@ -225,7 +245,7 @@ impl World {
 
     /// A retained record leaves a disk only if it is in a segment of a point.
     pub(crate) fn check_removals(&mut self, at: BrokerId, ops: &[WriteOp]) {
-        if self.archiving.is_none() {
+        if self.archiving.as_ref().is_none_or(|archiving| archiving.audit.has_ended) {
             return;
         }
 

@@ -45,6 +45,21 @@ impl Bucket {
         self.list("").iter().map(|(_, bytes)| bytes).sum()
     }
 
+    /// Returns a bucket with the same objects.
+    pub fn copy(&self) -> Self {
+        let copy = Self::default();
+        copy.add_missing(self);
+        copy
+    }
+
+    /// Adds the objects of another bucket whose keys are free.
+    pub(super) fn add_missing(&self, other: &Self) {
+        let objects = &mut self.0.lock().objects;
+        for (key, object) in &other.0.lock().objects {
+            objects.entry(key.clone()).or_insert_with(|| object.clone());
+        }
+    }
+
     /// Hides an object from the brokers.
     pub fn lose(&self, key: &str) {
         self.0.lock().lost.insert(key.to_owned());
@@ -76,6 +91,19 @@ impl Bucket {
     }
 }
 
+/// A kind of request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Request {
+    Create,
+    Get,
+    List,
+    Delete,
+}
+
+impl Request {
+    pub(crate) const ALL: [Self; 4] = [Self::Create, Self::Get, Self::List, Self::Delete];
+}
+
 /// What goes wrong between a cluster and its bucket.
 #[derive(Default)]
 pub(super) struct BucketWeather {
@@ -85,6 +113,8 @@ pub(super) struct BucketWeather {
     pub(super) fault_percent: u64,
     /// No object is created once the objects have this size in bytes.
     pub(super) quota: Option<u64>,
+    /// Every request of this kind fails.
+    pub(super) refused: Option<Request>,
 }
 
 /// The way from a broker to the bucket.
@@ -97,11 +127,15 @@ pub(super) struct Connection {
 impl Connection {
     fn request<T: Send + 'static>(
         &self,
+        kind: Request,
         effect: impl FnOnce(&mut World) -> T + Send + 'static,
     ) -> BoxFuture<'static, Result<T, String>> {
         let is_source = self.source.is_some();
         let response = self.link.request(move |world, sender| {
-            let is_away = is_source && world.succession().is_source_away;
+            let is_away = match is_source {
+                true => world.succession().is_source_away,
+                false => world.archiving().weather.refused == Some(kind),
+            };
             let (request_ms, response_ms) =
                 if is_away { (None, Err(TRANSIT_MS_MAX)) } else { world.bucket_delays() };
             let now = world.now;
@@ -134,7 +168,7 @@ impl Objects for Connection {
         let key = key.to_owned();
         let object = Bytes::from(parts.concat());
         let source = self.source.clone();
-        let created = self.request(move |world| match source {
+        let created = self.request(Request::Create, move |world| match source {
             Some(source) => {
                 Ok(*source.0.lock().objects.entry(key).or_insert(object.clone()) == object)
             }
@@ -150,7 +184,7 @@ impl Objects for Connection {
     ) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
         let key = key.to_owned();
         let source = self.source.clone();
-        self.request(move |world| {
+        self.request(Request::Get, move |world| {
             let bucket = source.unwrap_or_else(|| world.bucket());
             let found = bucket.get(&key, range).filter(|_| !bucket.is_lost(&key));
             world.archiving().read_bytes += found.as_ref().map_or(0, |bytes| bytes.len() as u64);
@@ -161,13 +195,15 @@ impl Objects for Connection {
     fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
         let folder = folder.to_owned();
         let source = self.source.clone();
-        self.request(move |world| source.unwrap_or_else(|| world.bucket()).list(&folder))
+        self.request(Request::List, move |world| {
+            source.unwrap_or_else(|| world.bucket()).list(&folder)
+        })
     }
 
     fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), String>> {
         assert!(self.source.is_none(), "a standby deletes {key} in its source");
         let key = key.to_owned();
-        self.request(move |world| world.delete_object(&key))
+        self.request(Request::Delete, move |world| world.delete_object(&key))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Faults of the bucket, and what makes records cold.
 
-use super::bucket::{Inspection, at_once};
+use super::bucket::{Inspection, Request, at_once};
 use crate::state::Asked;
 use crate::{Faults, TOPIC, World};
 use weir_archive::Archive;
@@ -24,6 +24,18 @@ impl World {
         let archiving = self.archiving();
         archiving.weather.quota = Some(quota);
         archiving.audit.was_full = true;
+    }
+
+    /// Every request of one kind fails, until [`World::heal_bucket`].
+    pub(crate) fn refuse_requests(&mut self, kind: Request) {
+        self.count("refused kind of request");
+        self.archiving().weather.refused = Some(kind);
+    }
+
+    /// Ends the faults of the bucket that come by chance.
+    pub(crate) fn calm_bucket(&mut self) {
+        let weather = &mut self.archiving().weather;
+        (weather.away_until, weather.fault_percent) = (0, 0);
     }
 
     /// Ends all faults of the bucket's requests.
@@ -137,6 +149,15 @@ impl World {
             self.bucket().lose(key);
         }
         keys
+    }
+
+    /// Returns the key of the segment with the first records of the first partition.
+    pub fn first_segment_key(&self) -> String {
+        let group = self.group();
+        let listed = self.oracle().partition(group).expect("it has records").segments.segments();
+        let archive = Archive::new(Inspection::of(&self.bucket()));
+        let all = at_once(archive.expand(group, listed, 0)).expect("its indexes exist");
+        segment_key(group, all.iter().find(|at| at.level == 0).expect("there is one").name)
     }
 
     /// Returns true while the consumer lets its backlog grow cold.

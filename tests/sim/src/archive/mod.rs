@@ -6,6 +6,7 @@
 //! | `host.rs`, `bucket.rs` | the broker and the bucket, as the archiver sees them |
 //! | `readers.rs` | readers of cold records |
 //! | `faults.rs` | faults of the bucket, and what makes records cold |
+//! | `mistakes.rs` | a person who deletes or replaces objects, and what the archive can then restore |
 //! | `audit.rs` | the checks of each creation, deletion and local cut |
 //! | `recovery.rs` | the comparison of each point with what was committed |
 //! | `succession.rs` | standbys, their promotion, and their clients |
@@ -16,6 +17,7 @@ mod bucket;
 mod faults;
 mod host;
 mod inheritance;
+mod mistakes;
 pub(crate) mod process;
 mod readers;
 mod recovery;
@@ -23,6 +25,8 @@ mod succession;
 pub(crate) mod tasks;
 
 pub use bucket::Bucket;
+pub(crate) use bucket::Request;
+pub(crate) use mistakes::LostObjects;
 pub use succession::StandbyBucket;
 
 use crate::{Faults, TOPIC, World};

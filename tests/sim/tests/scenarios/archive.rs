@@ -5,7 +5,7 @@ use weir_archive::archiver::{Settings, State};
 use weir_archive::format::{Point, SEGMENTS, segment_key};
 use weir_core::archive::ArchiveLimits;
 use weir_core::archive::segments::Segment;
-use weir_core::balance::status::ManualMove;
+use weir_core::balance::status::{ManualMove, MoveObstacle};
 use weir_sim::archive::small_settings;
 use weir_store::mem::Part;
 
@@ -250,6 +250,18 @@ fn segments_are_read_back_before_their_records_leave_and_replaced_below_cold_ind
 }
 
 #[test]
+fn a_lost_segment_is_found_without_an_election_or_a_sweep() {
+    let mut world = without_sweeps(World::new(1, 3, 3));
+    world.run(12_000, Faults::None);
+    let lost = world.first_segment_key();
+    world.bucket().lose(&lost);
+
+    world.run(20_000, Faults::None);
+    assert_ne!(world.first_segment_key(), lost);
+    finish(&mut world);
+}
+
+#[test]
 fn a_lost_cold_segment_is_reported_by_the_next_leader() {
     let world = World::new(1, 3, 3).with_topics(|spec| spec.local_retention_bytes = 1);
     let mut world = without_sweeps(world);
@@ -286,6 +298,67 @@ fn a_damaged_entry_that_newer_replicas_lack_is_left_to_the_archive() {
     world.damage(BrokerId(1), 5, Part::Payload);
     finish(&mut world);
     assert!(!world.local_starts().contains(&0));
+}
+
+/// Returns a cluster of four brokers, and the only one that has the first records on its disk.
+fn with_one_old_replica() -> (World, BrokerId) {
+    let mut world = without_sweeps(World::new(1, 4, 3));
+    world.run(8_000, Faults::None);
+
+    let holders =
+        Vec::from_iter(world.brokers().into_iter().filter(|at| world.replica(*at).is_some()));
+    for lost in &holders[..2] {
+        world.lose_volume(*lost);
+        world.finish();
+    }
+    assert_eq!(world.local_starts().iter().filter(|start| **start == 0).count(), 1);
+    (world, holders[2])
+}
+
+#[test]
+fn the_last_replica_with_old_records_leaves_only_once_the_bucket_has_returned_them() {
+    let (mut world, from) = with_one_old_replica();
+    let lost = world.first_segment_key();
+    world.bucket().lose(&lost);
+    world.cut_bucket(FOREVER_MS);
+
+    let to = world.brokers().into_iter().find(|at| world.replica(*at).is_none()).unwrap();
+    world.request_move(world.group(), ManualMove::Replica { from, to }).unwrap();
+    world.run(20_000, Faults::None);
+    assert!(world.replica(from).is_some());
+    let obstacles = world.balance_status().unwrap().moves.into_iter().map(|change| change.obstacle);
+    assert!(Vec::from_iter(obstacles).contains(&Some(MoveObstacle::ArchiveUnread)));
+
+    world.heal_bucket();
+    finish(&mut world);
+    assert!(world.replica(from).is_none() && world.first_segment_key() != lost);
+}
+
+#[test]
+fn an_older_replica_uploads_the_lost_records_that_its_leader_lacks() {
+    let (mut world, old) = with_one_old_replica();
+    let to = world.brokers().into_iter().find(|at| *at != old && world.replica(*at).is_some());
+    world.request_move(world.group(), ManualMove::Leader { to: to.unwrap() }).unwrap();
+    world.run(12_000, Faults::None);
+    assert!(leader(&world).log().tail().local_start() > 0);
+
+    let lost = world.first_segment_key();
+    world.bucket().lose(&lost);
+    world.run(30_000, Faults::None);
+    assert_ne!(world.first_segment_key(), lost);
+    finish(&mut world);
+}
+
+#[test]
+fn a_damaged_entry_costs_no_other_records_while_the_bucket_is_away() {
+    let (mut world, old) = with_one_old_replica();
+    world.cut_bucket(FOREVER_MS);
+    world.damage(old, 5, Part::Payload);
+    world.run(60_000, Faults::None);
+    assert!(world.local_starts().contains(&0));
+
+    world.heal_bucket();
+    finish(&mut world);
 }
 
 #[test]
@@ -482,11 +555,17 @@ fn a_full_bucket_loses_the_points_that_leave_the_history_and_gets_new_ones() {
         world.run(6_000, Faults::None);
         world.lull(FOREVER_MS);
         world.run(1_500, Faults::None);
-        world.fill_bucket();
-        let before = world.archived_points().len();
 
+        // A sweep that is under way makes space before any request is refused.
+        let is_full = (0..10).any(|_| {
+            world.fill_bucket();
+            world.run(600, Faults::None);
+            world.archive_failures().iter().any(|(_, why)| why.to_string().contains("Quota"))
+        });
+        assert!(is_full, "seed {seed}");
+
+        let before = world.archived_points().len();
         world.run(6_000, Faults::None);
-        assert!(world.archive_failures().iter().any(|(_, why)| why.to_string().contains("Quota")));
         assert!(world.archived_points().len() > before, "seed {seed}");
         finish(&mut world);
     }

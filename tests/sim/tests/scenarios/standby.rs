@@ -316,3 +316,28 @@ fn ten_times_the_history_reads_about_as_much_in_a_recovery() {
     println!("{short} and {long} bytes");
     assert!(long * 10 <= short * 12);
 }
+
+#[test]
+fn the_full_bucket_of_a_standby_loses_what_its_source_has_swept_and_gets_new_points() {
+    for seed in 1..=4 {
+        let (mut primary, mut standby) = followed(World::new(seed, 3, 3), StandbyBucket::Own);
+        primary.lull(FOREVER_MS);
+        standby.run_beside(&mut primary, 1_500, Faults::None);
+        standby.fill_bucket();
+
+        standby.run_beside(&mut primary, 12_000, Faults::None);
+        assert!(
+            standby.archive_failures().iter().any(|(_, why)| why.to_string().contains("Quota"))
+        );
+        let newest = |world: &World| world.bucket().list("points").pop();
+        let copied = newest(&standby);
+        standby.run_beside(&mut primary, 12_000, Faults::None);
+        assert!(newest(&standby) > copied, "seed {seed}");
+
+        standby.set_source_away(true);
+        standby.promote(Promotion::Exact, &primary);
+        standby.await_promotion(&mut primary);
+        standby.start_clients(&mut primary);
+        standby.finish();
+    }
+}

@@ -47,6 +47,10 @@ spec:
       name: Archive
       priority: 1
       type: string
+    - jsonPath: .status.conditions[?(@.type=="Healthy")].reason
+      name: Health
+      priority: 1
+      type: string
     - jsonPath: .status.conditions[?(@.type=="Ready")].message
       name: Message
       type: string
@@ -1789,12 +1793,19 @@ spec:
                     - number
                     - time
                     type: object
+                  recoveredPoint:
+                    description: Number of the point from which a promoted cluster continues.
+                    format: int64
+                    nullable: true
+                    type: integer
                   role:
                     description: '`Primary`, `Standby`, `Demoted` or `Fenced`. Only a primary serves clients.'
                     nullable: true
                     type: string
                   sourceClusterId:
-                    description: 'Id of the cluster that has written a standby''s source: the value for `standby.replaces`.'
+                    description: |-
+                      Id of the cluster that has written a standby's source, or an archive that is in use: the
+                      value for `standby.replaces`.
                     nullable: true
                     type: string
                   url:
@@ -1861,6 +1872,7 @@ spec:
                   replaced. `Degraded`: a partition lacks a leader or a replica. `UpgradeFinalized`: the
                   brokers use everything that their version supports. `Secured`: all brokers require TLS,
                   credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
+                  `Healthy`: there are no `findings`; otherwise it has the reason of the first.
                   `Archiving`, only with `spec.archive`: the bucket has a recent, exact point.
                   These exist only while they are true: `Reconciling`: the spec, including its archive, is not
                   carried out yet. `Stalled`: that needs an administrator.
@@ -1947,8 +1959,46 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              findings:
+                description: What is wrong, the most severe first; at most 20.
+                items:
+                  description: One thing that is wrong, as `weir cluster health` reports it.
+                  properties:
+                    cause:
+                      description: What is wrong.
+                      type: string
+                    kind:
+                      description: 'What it is about: `cluster`, `broker`, `topic` or `spec`.'
+                      type: string
+                    measuredAt:
+                      description: Time at which the cause was written. Figures in it are updated once a minute.
+                      format: date-time
+                      type: string
+                    name:
+                      description: Name of that broker or topic.
+                      type: string
+                    reason:
+                      description: Stable name of the cause, such as `DiskFull`.
+                      type: string
+                    remedy:
+                      description: What to do.
+                      type: string
+                    severity:
+                      description: |-
+                        `critical`: messages are refused, or cannot be delivered. `warning`: the cluster serves, but
+                        is late, survives fewer failures, or does not reach its spec.
+                      type: string
+                  required:
+                  - cause
+                  - kind
+                  - measuredAt
+                  - reason
+                  - remedy
+                  - severity
+                  type: object
+                type: array
               leaderless:
-                description: Partitions that currently have no leader.
+                description: Partitions that currently have no leader. The metadata counts as one.
                 format: int32
                 nullable: true
                 type: integer
@@ -2143,7 +2193,7 @@ spec:
                 nullable: true
                 type: string
               underReplicated:
-                description: Partitions with fewer in-sync replicas than configured.
+                description: Partitions with fewer in-sync replicas than configured. The metadata counts as one.
                 format: int32
                 nullable: true
                 type: integer

@@ -2560,6 +2560,172 @@ data:
      },
      "panels": [
       {
+       "id": 40,
+       "type": "stat",
+       "title": "Critical findings",
+       "description": "Why messages are refused or cannot be delivered, as the operator reports it.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 0,
+        "y": 0,
+        "w": 12,
+        "h": 3
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "thresholds": {
+          "mode": "absolute",
+          "steps": [
+           {
+            "color": "green",
+            "value": null
+           },
+           {
+            "color": "red",
+            "value": 1
+           }
+          ]
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          },
+          {
+           "type": "value",
+           "options": {
+            "-1": {
+             "text": "No operator",
+             "color": "orange"
+            }
+           }
+          }
+         ]
+        },
+        "overrides": []
+       },
+       "options": {
+        "reduceOptions": {
+         "calcs": [
+          "lastNotNull"
+         ],
+         "fields": "",
+         "values": false
+        },
+        "colorMode": "value",
+        "graphMode": "none",
+        "textMode": "value_and_name",
+        "justifyMode": "auto",
+        "orientation": "auto"
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (reason) (weir_operator_findings{cluster_namespace=~\"$namespace\", cluster=~\"$cluster\", severity=\"critical\"}) or on () label_replace(0 * count(weir_operator_condition{resource_namespace=~\"$namespace\", name=~\"$cluster\", type=\"Healthy\"}) or 0 * count(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}) - 1, \"reason\", \"Findings\", \"\", \"\")",
+         "legendFormat": "{{reason}}",
+         "instant": true,
+         "range": false
+        }
+       ]
+      },
+      {
+       "id": 41,
+       "type": "stat",
+       "title": "Warnings",
+       "description": "Why a cluster is at risk, as the operator reports it. A healthy roll has warnings about the missing broker.",
+       "datasource": {
+        "type": "prometheus",
+        "uid": "${datasource}"
+       },
+       "gridPos": {
+        "x": 12,
+        "y": 0,
+        "w": 12,
+        "h": 3
+       },
+       "fieldConfig": {
+        "defaults": {
+         "unit": "short",
+         "thresholds": {
+          "mode": "absolute",
+          "steps": [
+           {
+            "color": "green",
+            "value": null
+           },
+           {
+            "color": "orange",
+            "value": 1
+           }
+          ]
+         },
+         "mappings": [
+          {
+           "type": "special",
+           "options": {
+            "match": "null",
+            "result": {
+             "text": "No data",
+             "color": "red"
+            }
+           }
+          },
+          {
+           "type": "value",
+           "options": {
+            "-1": {
+             "text": "No operator",
+             "color": "orange"
+            }
+           }
+          }
+         ]
+        },
+        "overrides": []
+       },
+       "options": {
+        "reduceOptions": {
+         "calcs": [
+          "lastNotNull"
+         ],
+         "fields": "",
+         "values": false
+        },
+        "colorMode": "value",
+        "graphMode": "none",
+        "textMode": "value_and_name",
+        "justifyMode": "auto",
+        "orientation": "auto"
+       },
+       "targets": [
+        {
+         "refId": "A",
+         "datasource": {
+          "type": "prometheus",
+          "uid": "${datasource}"
+         },
+         "expr": "sum by (reason) (weir_operator_findings{cluster_namespace=~\"$namespace\", cluster=~\"$cluster\", severity=\"warning\"}) or on () label_replace(0 * count(weir_operator_condition{resource_namespace=~\"$namespace\", name=~\"$cluster\", type=\"Healthy\"}) or 0 * count(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}) - 1, \"reason\", \"Findings\", \"\", \"\")",
+         "legendFormat": "{{reason}}",
+         "instant": true,
+         "range": false
+        }
+       ]
+      },
+      {
        "id": 24,
        "type": "stat",
        "title": "Running brokers",
@@ -2570,7 +2736,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 0,
+        "y": 3,
         "w": 3,
         "h": 4
        },
@@ -2640,7 +2806,7 @@ data:
        },
        "gridPos": {
         "x": 3,
-        "y": 0,
+        "y": 3,
         "w": 3,
         "h": 4
        },
@@ -2714,7 +2880,7 @@ data:
        },
        "gridPos": {
         "x": 6,
-        "y": 0,
+        "y": 3,
         "w": 3,
         "h": 4
        },
@@ -2788,7 +2954,7 @@ data:
        },
        "gridPos": {
         "x": 9,
-        "y": 0,
+        "y": 3,
         "w": 4,
         "h": 4
        },
@@ -2862,7 +3028,7 @@ data:
        },
        "gridPos": {
         "x": 13,
-        "y": 0,
+        "y": 3,
         "w": 5,
         "h": 4
        },
@@ -2936,7 +3102,7 @@ data:
        },
        "gridPos": {
         "x": 18,
-        "y": 0,
+        "y": 3,
         "w": 3,
         "h": 4
        },
@@ -3006,7 +3172,7 @@ data:
        },
        "gridPos": {
         "x": 21,
-        "y": 0,
+        "y": 3,
         "w": 3,
         "h": 4
        },
@@ -3080,7 +3246,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 4,
+        "y": 7,
         "w": 12,
         "h": 8
        },
@@ -3130,7 +3296,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 4,
+        "y": 7,
         "w": 12,
         "h": 8
        },
@@ -3180,7 +3346,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 12,
+        "y": 15,
         "w": 12,
         "h": 8
        },
@@ -3231,7 +3397,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 12,
+        "y": 15,
         "w": 12,
         "h": 8
        },
@@ -3282,7 +3448,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 20,
+        "y": 23,
         "w": 12,
         "h": 8
        },
@@ -3343,7 +3509,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 20,
+        "y": 23,
         "w": 12,
         "h": 8
        },
@@ -3413,7 +3579,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 28,
+        "y": 31,
         "w": 12,
         "h": 8
        },
@@ -3463,7 +3629,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 28,
+        "y": 31,
         "w": 12,
         "h": 8
        },
@@ -3513,7 +3679,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 36,
+        "y": 39,
         "w": 12,
         "h": 8
        },
@@ -3563,7 +3729,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 36,
+        "y": 39,
         "w": 12,
         "h": 8
        },
@@ -3613,7 +3779,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 44,
+        "y": 47,
         "w": 12,
         "h": 8
        },
@@ -3662,7 +3828,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 44,
+        "y": 47,
         "w": 12,
         "h": 8
        },
@@ -3711,7 +3877,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 52,
+        "y": 55,
         "w": 12,
         "h": 8
        },
@@ -3760,7 +3926,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 52,
+        "y": 55,
         "w": 12,
         "h": 8
        },
@@ -3810,7 +3976,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 60,
+        "y": 63,
         "w": 6,
         "h": 8
        },
@@ -3860,7 +4026,7 @@ data:
        },
        "gridPos": {
         "x": 6,
-        "y": 60,
+        "y": 63,
         "w": 6,
         "h": 8
        },
@@ -3920,7 +4086,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 60,
+        "y": 63,
         "w": 6,
         "h": 8
        },
@@ -3980,7 +4146,7 @@ data:
        },
        "gridPos": {
         "x": 18,
-        "y": 60,
+        "y": 63,
         "w": 6,
         "h": 8
        },
@@ -4040,7 +4206,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 68,
+        "y": 71,
         "w": 24,
         "h": 8
        },
@@ -4090,7 +4256,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 76,
+        "y": 79,
         "w": 12,
         "h": 8
        },
@@ -4139,7 +4305,7 @@ data:
        },
        "gridPos": {
         "x": 12,
-        "y": 76,
+        "y": 79,
         "w": 12,
         "h": 8
        },
@@ -4188,7 +4354,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 84,
+        "y": 87,
         "w": 8,
         "h": 8
        },
@@ -4237,7 +4403,7 @@ data:
        },
        "gridPos": {
         "x": 8,
-        "y": 84,
+        "y": 87,
         "w": 8,
         "h": 8
        },
@@ -4286,7 +4452,7 @@ data:
        },
        "gridPos": {
         "x": 16,
-        "y": 84,
+        "y": 87,
         "w": 8,
         "h": 8
        },
@@ -4335,7 +4501,7 @@ data:
        },
        "gridPos": {
         "x": 0,
-        "y": 92,
+        "y": 95,
         "w": 24,
         "h": 8
        },
@@ -4381,7 +4547,7 @@ data:
        "collapsed": true,
        "gridPos": {
         "x": 0,
-        "y": 100,
+        "y": 103,
         "w": 24,
         "h": 1
        },
@@ -4397,7 +4563,7 @@ data:
          },
          "gridPos": {
           "x": 0,
-          "y": 101,
+          "y": 104,
           "w": 8,
           "h": 8
          },
@@ -4446,7 +4612,7 @@ data:
          },
          "gridPos": {
           "x": 8,
-          "y": 101,
+          "y": 104,
           "w": 8,
           "h": 8
          },
@@ -4495,7 +4661,7 @@ data:
          },
          "gridPos": {
           "x": 16,
-          "y": 101,
+          "y": 104,
           "w": 8,
           "h": 8
          },
@@ -4544,7 +4710,7 @@ data:
          },
          "gridPos": {
           "x": 0,
-          "y": 109,
+          "y": 112,
           "w": 8,
           "h": 8
          },
@@ -4594,7 +4760,7 @@ data:
          },
          "gridPos": {
           "x": 8,
-          "y": 109,
+          "y": 112,
           "w": 8,
           "h": 8
          },
@@ -4644,7 +4810,7 @@ data:
          },
          "gridPos": {
           "x": 16,
-          "y": 109,
+          "y": 112,
           "w": 8,
           "h": 8
          },
@@ -6807,6 +6973,32 @@ spec:
             summary: "Weir cluster does not reach its spec"
             description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the fault {{ $labels.reason }} for three minutes."
             runbook_url: https://runbook.example/weir#weirclusterstalled
+        - alert: WeirCriticalFinding
+          # A cluster that starts is unreachable for a while. WeirClusterDown and WeirClusterNotReady allow for that.
+          expr: >-
+            max by (namespace, weir_cluster, reason) (label_replace(label_replace(
+            weir_operator_findings{severity="critical", reason!="Unreachable"},
+            "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
+          for: 2m
+          labels:
+            severity: critical
+          annotations:
+            summary: "Weir cluster refuses or does not deliver messages"
+            description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the finding {{ $labels.reason }} for two minutes."
+            runbook_url: https://runbook.example/weir#weircriticalfinding
+        - alert: WeirWarningFinding
+          # Some broker is missing throughout a healthy roll. Missing brokers and faults of the spec have their own alerts.
+          expr: >-
+            max by (namespace, weir_cluster, reason) (label_replace(label_replace(
+            weir_operator_findings{severity="warning", kind!="spec", reason!~"BrokerDown|AddressUnreachable|UnderReplicated|MetadataUnderReplicated"},
+            "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
+          for: 4m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir cluster is at risk"
+            description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the finding {{ $labels.reason }} for four minutes."
+            runbook_url: https://runbook.example/weir#weirwarningfinding
         - alert: WeirResourceNotReady
           # The namespace is that of the resources. Faults of their cluster have their own alerts, and an expiry is intended.
           expr: >-

@@ -7926,10 +7926,13 @@ type ArchiveStatus struct {
 	// Absent before the first exact point.
 	NewestExact *ArchivePoint `protobuf:"bytes,5,opt,name=newest_exact,json=newestExact,proto3" json:"newest_exact,omitempty"`
 	Role        ArchiveRole   `protobuf:"varint,6,opt,name=role,proto3,enum=weir.v1.ArchiveRole" json:"role,omitempty"`
-	// Id of the cluster that has written a standby's source: the value for `standby.replaces`.
+	// Id of the cluster that has written a standby's source, or an archive that is in use: the value
+	// for `standby.replaces`.
 	SourceClusterId string `protobuf:"bytes,7,opt,name=source_cluster_id,json=sourceClusterId,proto3" json:"source_cluster_id,omitempty"`
 	// True if the newest point is the last one of a demoted cluster.
-	IsFinal       bool `protobuf:"varint,8,opt,name=is_final,json=isFinal,proto3" json:"is_final,omitempty"`
+	IsFinal bool `protobuf:"varint,8,opt,name=is_final,json=isFinal,proto3" json:"is_final,omitempty"`
+	// Absent unless the cluster is promoted, or is about to be.
+	Recovery      *ArchiveRecovery `protobuf:"bytes,9,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8020,6 +8023,77 @@ func (x *ArchiveStatus) GetIsFinal() bool {
 	return false
 }
 
+func (x *ArchiveStatus) GetRecovery() *ArchiveRecovery {
+	if x != nil {
+		return x.Recovery
+	}
+	return nil
+}
+
+// How a promoted cluster has begun.
+type ArchiveRecovery struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The point from which it continues. Its time is 0 once the point has left the history.
+	Point *ArchivePoint `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"`
+	// The partitions of that point which still exist, with the internal ones.
+	Partitions uint32 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
+	// Those of them that have had a leader since.
+	RecoveredPartitions uint32 `protobuf:"varint,3,opt,name=recovered_partitions,json=recoveredPartitions,proto3" json:"recovered_partitions,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
+}
+
+func (x *ArchiveRecovery) Reset() {
+	*x = ArchiveRecovery{}
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveRecovery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveRecovery) ProtoMessage() {}
+
+func (x *ArchiveRecovery) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveRecovery.ProtoReflect.Descriptor instead.
+func (*ArchiveRecovery) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *ArchiveRecovery) GetPoint() *ArchivePoint {
+	if x != nil {
+		return x.Point
+	}
+	return nil
+}
+
+func (x *ArchiveRecovery) GetPartitions() uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return 0
+}
+
+func (x *ArchiveRecovery) GetRecoveredPartitions() uint32 {
+	if x != nil {
+		return x.RecoveredPartitions
+	}
+	return 0
+}
+
 // A state of the whole cluster that the archive holds.
 type ArchivePoint struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -8032,7 +8106,7 @@ type ArchivePoint struct {
 
 func (x *ArchivePoint) Reset() {
 	*x = ArchivePoint{}
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8044,7 +8118,7 @@ func (x *ArchivePoint) String() string {
 func (*ArchivePoint) ProtoMessage() {}
 
 func (x *ArchivePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8057,7 +8131,7 @@ func (x *ArchivePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivePoint.ProtoReflect.Descriptor instead.
 func (*ArchivePoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ArchivePoint) GetNumber() uint64 {
@@ -8098,7 +8172,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8110,7 +8184,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8123,7 +8197,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Broker) GetId() uint64 {
@@ -8211,7 +8285,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8223,7 +8297,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8236,7 +8310,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Topic) GetName() string {
@@ -8324,7 +8398,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8336,7 +8410,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8349,7 +8423,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Partition) GetPartition() uint32 {
@@ -8442,7 +8516,7 @@ type TopicSpec struct {
 
 func (x *TopicSpec) Reset() {
 	*x = TopicSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8454,7 +8528,7 @@ func (x *TopicSpec) String() string {
 func (*TopicSpec) ProtoMessage() {}
 
 func (x *TopicSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8467,7 +8541,7 @@ func (x *TopicSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSpec.ProtoReflect.Descriptor instead.
 func (*TopicSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *TopicSpec) GetPartitions() uint32 {
@@ -8582,7 +8656,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8594,7 +8668,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8607,7 +8681,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -8679,7 +8753,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8691,7 +8765,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8704,7 +8778,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Subscription) GetName() string {
@@ -8818,7 +8892,7 @@ type PolicyEffect struct {
 
 func (x *PolicyEffect) Reset() {
 	*x = PolicyEffect{}
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8830,7 +8904,7 @@ func (x *PolicyEffect) String() string {
 func (*PolicyEffect) ProtoMessage() {}
 
 func (x *PolicyEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8843,7 +8917,7 @@ func (x *PolicyEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyEffect.ProtoReflect.Descriptor instead.
 func (*PolicyEffect) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PolicyEffect) GetName() string {
@@ -8892,7 +8966,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8904,7 +8978,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8917,7 +8991,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Queue) GetArguments() map[string]string {
@@ -8989,7 +9063,7 @@ type EarlierLifetime struct {
 
 func (x *EarlierLifetime) Reset() {
 	*x = EarlierLifetime{}
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9001,7 +9075,7 @@ func (x *EarlierLifetime) String() string {
 func (*EarlierLifetime) ProtoMessage() {}
 
 func (x *EarlierLifetime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9014,7 +9088,7 @@ func (x *EarlierLifetime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierLifetime.ProtoReflect.Descriptor instead.
 func (*EarlierLifetime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *EarlierLifetime) GetUntilMs() uint64 {
@@ -9044,7 +9118,7 @@ type DeadLetterExchange struct {
 
 func (x *DeadLetterExchange) Reset() {
 	*x = DeadLetterExchange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9056,7 +9130,7 @@ func (x *DeadLetterExchange) String() string {
 func (*DeadLetterExchange) ProtoMessage() {}
 
 func (x *DeadLetterExchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9069,7 +9143,7 @@ func (x *DeadLetterExchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterExchange.ProtoReflect.Descriptor instead.
 func (*DeadLetterExchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *DeadLetterExchange) GetExchange() string {
@@ -9167,7 +9241,7 @@ type SubscriptionSpec struct {
 
 func (x *SubscriptionSpec) Reset() {
 	*x = SubscriptionSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9179,7 +9253,7 @@ func (x *SubscriptionSpec) String() string {
 func (*SubscriptionSpec) ProtoMessage() {}
 
 func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9192,7 +9266,7 @@ func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionSpec.ProtoReflect.Descriptor instead.
 func (*SubscriptionSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SubscriptionSpec) GetTopic() string {
@@ -9396,7 +9470,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9408,7 +9482,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9421,7 +9495,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *QueueSettings) GetQuorum() bool {
@@ -9475,7 +9549,7 @@ type BacklogQuota struct {
 
 func (x *BacklogQuota) Reset() {
 	*x = BacklogQuota{}
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9487,7 +9561,7 @@ func (x *BacklogQuota) String() string {
 func (*BacklogQuota) ProtoMessage() {}
 
 func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9500,7 +9574,7 @@ func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BacklogQuota.ProtoReflect.Descriptor instead.
 func (*BacklogQuota) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *BacklogQuota) GetMessages() uint64 {
@@ -9543,7 +9617,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9555,7 +9629,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9568,7 +9642,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Push) GetEndpoint() string {
@@ -9611,7 +9685,7 @@ type PushHeader struct {
 
 func (x *PushHeader) Reset() {
 	*x = PushHeader{}
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9623,7 +9697,7 @@ func (x *PushHeader) String() string {
 func (*PushHeader) ProtoMessage() {}
 
 func (x *PushHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9636,7 +9710,7 @@ func (x *PushHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushHeader.ProtoReflect.Descriptor instead.
 func (*PushHeader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PushHeader) GetName() string {
@@ -9671,7 +9745,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9683,7 +9757,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9696,7 +9770,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Group) GetName() string {
@@ -9744,7 +9818,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9756,7 +9830,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9769,7 +9843,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -9797,7 +9871,7 @@ type GroupOffset struct {
 
 func (x *GroupOffset) Reset() {
 	*x = GroupOffset{}
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9809,7 +9883,7 @@ func (x *GroupOffset) String() string {
 func (*GroupOffset) ProtoMessage() {}
 
 func (x *GroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9822,7 +9896,7 @@ func (x *GroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOffset.ProtoReflect.Descriptor instead.
 func (*GroupOffset) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *GroupOffset) GetPartition() uint32 {
@@ -9854,7 +9928,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9866,7 +9940,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9879,7 +9953,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *GroupMember) GetId() string {
@@ -9928,7 +10002,7 @@ type GroupAssignment struct {
 
 func (x *GroupAssignment) Reset() {
 	*x = GroupAssignment{}
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9940,7 +10014,7 @@ func (x *GroupAssignment) String() string {
 func (*GroupAssignment) ProtoMessage() {}
 
 func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9953,7 +10027,7 @@ func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupAssignment.ProtoReflect.Descriptor instead.
 func (*GroupAssignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *GroupAssignment) GetTopic() string {
@@ -9982,7 +10056,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9994,7 +10068,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10007,7 +10081,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListGroupsRequest) GetCoordinator() uint32 {
@@ -10037,7 +10111,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10049,7 +10123,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10062,7 +10136,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*Group {
@@ -10095,7 +10169,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10107,7 +10181,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10120,7 +10194,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *DescribeGroupRequest) GetName() string {
@@ -10144,7 +10218,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10156,7 +10230,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10169,7 +10243,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *DescribeGroupResponse) GetGroup() *Group {
@@ -10211,7 +10285,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10223,7 +10297,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10236,7 +10310,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ResetGroupRequest) GetName() string {
@@ -10261,7 +10335,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10273,7 +10347,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10286,7 +10360,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
 }
 
 type DeleteGroupRequest struct {
@@ -10298,7 +10372,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10310,7 +10384,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10323,7 +10397,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -10341,7 +10415,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10353,7 +10427,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10366,7 +10440,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
 }
 
 type InboxRequest struct {
@@ -10377,7 +10451,7 @@ type InboxRequest struct {
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10389,7 +10463,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10402,7 +10476,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
 }
 
 type InboxMessage struct {
@@ -10416,7 +10490,7 @@ type InboxMessage struct {
 
 func (x *InboxMessage) Reset() {
 	*x = InboxMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10428,7 +10502,7 @@ func (x *InboxMessage) String() string {
 func (*InboxMessage) ProtoMessage() {}
 
 func (x *InboxMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10441,7 +10515,7 @@ func (x *InboxMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxMessage.ProtoReflect.Descriptor instead.
 func (*InboxMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *InboxMessage) GetAddress() string {
@@ -10469,7 +10543,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10481,7 +10555,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10494,7 +10568,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ReplyRequest) GetAddress() string {
@@ -10519,7 +10593,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10531,7 +10605,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10544,7 +10618,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
 }
 
 type ApplyTopicRequest struct {
@@ -10561,7 +10635,7 @@ type ApplyTopicRequest struct {
 
 func (x *ApplyTopicRequest) Reset() {
 	*x = ApplyTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10573,7 +10647,7 @@ func (x *ApplyTopicRequest) String() string {
 func (*ApplyTopicRequest) ProtoMessage() {}
 
 func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10586,7 +10660,7 @@ func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyTopicRequest.ProtoReflect.Descriptor instead.
 func (*ApplyTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ApplyTopicRequest) GetName() string {
@@ -10631,7 +10705,7 @@ type ApplySubscriptionRequest struct {
 
 func (x *ApplySubscriptionRequest) Reset() {
 	*x = ApplySubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10643,7 +10717,7 @@ func (x *ApplySubscriptionRequest) String() string {
 func (*ApplySubscriptionRequest) ProtoMessage() {}
 
 func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10656,7 +10730,7 @@ func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplySubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ApplySubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ApplySubscriptionRequest) GetName() string {
@@ -10703,7 +10777,7 @@ type ChangeTopicRequest struct {
 
 func (x *ChangeTopicRequest) Reset() {
 	*x = ChangeTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10715,7 +10789,7 @@ func (x *ChangeTopicRequest) String() string {
 func (*ChangeTopicRequest) ProtoMessage() {}
 
 func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10728,7 +10802,7 @@ func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTopicRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ChangeTopicRequest) GetName() string {
@@ -10781,7 +10855,7 @@ type ChangeSubscriptionRequest struct {
 
 func (x *ChangeSubscriptionRequest) Reset() {
 	*x = ChangeSubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10793,7 +10867,7 @@ func (x *ChangeSubscriptionRequest) String() string {
 func (*ChangeSubscriptionRequest) ProtoMessage() {}
 
 func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10806,7 +10880,7 @@ func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ChangeSubscriptionRequest) GetName() string {
@@ -10855,7 +10929,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10867,7 +10941,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10880,7 +10954,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SnapshotRequest) GetSubscription() string {
@@ -10906,7 +10980,7 @@ type OpenRedriveRequest struct {
 
 func (x *OpenRedriveRequest) Reset() {
 	*x = OpenRedriveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10918,7 +10992,7 @@ func (x *OpenRedriveRequest) String() string {
 func (*OpenRedriveRequest) ProtoMessage() {}
 
 func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10931,7 +11005,7 @@ func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveRequest.ProtoReflect.Descriptor instead.
 func (*OpenRedriveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *OpenRedriveRequest) GetSubscription() string {
@@ -10952,7 +11026,7 @@ type OpenRedriveResponse struct {
 
 func (x *OpenRedriveResponse) Reset() {
 	*x = OpenRedriveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10964,7 +11038,7 @@ func (x *OpenRedriveResponse) String() string {
 func (*OpenRedriveResponse) ProtoMessage() {}
 
 func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10977,7 +11051,7 @@ func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveResponse.ProtoReflect.Descriptor instead.
 func (*OpenRedriveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *OpenRedriveResponse) GetPositions() []string {
@@ -11000,7 +11074,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11012,7 +11086,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11025,7 +11099,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *DeleteRequest) GetName() string {
@@ -11058,7 +11132,7 @@ type AddBrokerRequest struct {
 
 func (x *AddBrokerRequest) Reset() {
 	*x = AddBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11070,7 +11144,7 @@ func (x *AddBrokerRequest) String() string {
 func (*AddBrokerRequest) ProtoMessage() {}
 
 func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11083,7 +11157,7 @@ func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerRequest.ProtoReflect.Descriptor instead.
 func (*AddBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *AddBrokerRequest) GetName() string {
@@ -11102,7 +11176,7 @@ type AddBrokerResponse struct {
 
 func (x *AddBrokerResponse) Reset() {
 	*x = AddBrokerResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11114,7 +11188,7 @@ func (x *AddBrokerResponse) String() string {
 func (*AddBrokerResponse) ProtoMessage() {}
 
 func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11127,7 +11201,7 @@ func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerResponse.ProtoReflect.Descriptor instead.
 func (*AddBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *AddBrokerResponse) GetId() uint64 {
@@ -11149,7 +11223,7 @@ type DrainBrokerRequest struct {
 
 func (x *DrainBrokerRequest) Reset() {
 	*x = DrainBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11161,7 +11235,7 @@ func (x *DrainBrokerRequest) String() string {
 func (*DrainBrokerRequest) ProtoMessage() {}
 
 func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11174,7 +11248,7 @@ func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DrainBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *DrainBrokerRequest) GetId() uint64 {
@@ -11202,7 +11276,7 @@ type SetBrokerRackRequest struct {
 
 func (x *SetBrokerRackRequest) Reset() {
 	*x = SetBrokerRackRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11214,7 +11288,7 @@ func (x *SetBrokerRackRequest) String() string {
 func (*SetBrokerRackRequest) ProtoMessage() {}
 
 func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11227,7 +11301,7 @@ func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBrokerRackRequest.ProtoReflect.Descriptor instead.
 func (*SetBrokerRackRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *SetBrokerRackRequest) GetId() uint64 {
@@ -11252,7 +11326,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11264,7 +11338,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11277,7 +11351,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -11290,7 +11364,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11302,7 +11376,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11315,7 +11389,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -11335,7 +11409,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11347,7 +11421,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11360,7 +11434,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *SetLogLevelRequest) GetFilter() string {
@@ -11380,7 +11454,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11392,7 +11466,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11405,7 +11479,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ApplyResponse) GetVersion() uint64 {
@@ -11439,7 +11513,7 @@ type ExchangeSpec struct {
 
 func (x *ExchangeSpec) Reset() {
 	*x = ExchangeSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11451,7 +11525,7 @@ func (x *ExchangeSpec) String() string {
 func (*ExchangeSpec) ProtoMessage() {}
 
 func (x *ExchangeSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11464,7 +11538,7 @@ func (x *ExchangeSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeSpec.ProtoReflect.Descriptor instead.
 func (*ExchangeSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ExchangeSpec) GetType() ExchangeType {
@@ -11546,7 +11620,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11558,7 +11632,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11571,7 +11645,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Exchange) GetName() string {
@@ -11651,7 +11725,7 @@ type Binding struct {
 
 func (x *Binding) Reset() {
 	*x = Binding{}
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11663,7 +11737,7 @@ func (x *Binding) String() string {
 func (*Binding) ProtoMessage() {}
 
 func (x *Binding) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11676,7 +11750,7 @@ func (x *Binding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Binding.ProtoReflect.Descriptor instead.
 func (*Binding) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Binding) GetSource() string {
@@ -11731,7 +11805,7 @@ type ApplyExchangeRequest struct {
 
 func (x *ApplyExchangeRequest) Reset() {
 	*x = ApplyExchangeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11743,7 +11817,7 @@ func (x *ApplyExchangeRequest) String() string {
 func (*ApplyExchangeRequest) ProtoMessage() {}
 
 func (x *ApplyExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11756,7 +11830,7 @@ func (x *ApplyExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ApplyExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ApplyExchangeRequest) GetName() string {
@@ -11803,7 +11877,7 @@ type GetExchangeRequest struct {
 
 func (x *GetExchangeRequest) Reset() {
 	*x = GetExchangeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11815,7 +11889,7 @@ func (x *GetExchangeRequest) String() string {
 func (*GetExchangeRequest) ProtoMessage() {}
 
 func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11828,7 +11902,7 @@ func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetExchangeRequest.ProtoReflect.Descriptor instead.
 func (*GetExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *GetExchangeRequest) GetName() string {
@@ -11848,7 +11922,7 @@ type ListExchangesRequest struct {
 
 func (x *ListExchangesRequest) Reset() {
 	*x = ListExchangesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11860,7 +11934,7 @@ func (x *ListExchangesRequest) String() string {
 func (*ListExchangesRequest) ProtoMessage() {}
 
 func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11873,7 +11947,7 @@ func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesRequest.ProtoReflect.Descriptor instead.
 func (*ListExchangesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ListExchangesRequest) GetPageToken() string {
@@ -11894,7 +11968,7 @@ type ListExchangesResponse struct {
 
 func (x *ListExchangesResponse) Reset() {
 	*x = ListExchangesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11906,7 +11980,7 @@ func (x *ListExchangesResponse) String() string {
 func (*ListExchangesResponse) ProtoMessage() {}
 
 func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11919,7 +11993,7 @@ func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesResponse.ProtoReflect.Descriptor instead.
 func (*ListExchangesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ListExchangesResponse) GetExchanges() []*Exchange {
@@ -11947,7 +12021,7 @@ type ListBindingsRequest struct {
 
 func (x *ListBindingsRequest) Reset() {
 	*x = ListBindingsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11959,7 +12033,7 @@ func (x *ListBindingsRequest) String() string {
 func (*ListBindingsRequest) ProtoMessage() {}
 
 func (x *ListBindingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11972,7 +12046,7 @@ func (x *ListBindingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBindingsRequest.ProtoReflect.Descriptor instead.
 func (*ListBindingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ListBindingsRequest) GetExchange() string {
@@ -12000,7 +12074,7 @@ type ListBindingsResponse struct {
 
 func (x *ListBindingsResponse) Reset() {
 	*x = ListBindingsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[151]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12012,7 +12086,7 @@ func (x *ListBindingsResponse) String() string {
 func (*ListBindingsResponse) ProtoMessage() {}
 
 func (x *ListBindingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[151]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12025,7 +12099,7 @@ func (x *ListBindingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBindingsResponse.ProtoReflect.Descriptor instead.
 func (*ListBindingsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{151}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ListBindingsResponse) GetBindings() []*BindingStatus {
@@ -12053,7 +12127,7 @@ type BindingStatus struct {
 
 func (x *BindingStatus) Reset() {
 	*x = BindingStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[152]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12065,7 +12139,7 @@ func (x *BindingStatus) String() string {
 func (*BindingStatus) ProtoMessage() {}
 
 func (x *BindingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[152]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12078,7 +12152,7 @@ func (x *BindingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindingStatus.ProtoReflect.Descriptor instead.
 func (*BindingStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{152}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *BindingStatus) GetBinding() *Binding {
@@ -12110,7 +12184,7 @@ type DeclareDefinitionsRequest struct {
 
 func (x *DeclareDefinitionsRequest) Reset() {
 	*x = DeclareDefinitionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[153]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12122,7 +12196,7 @@ func (x *DeclareDefinitionsRequest) String() string {
 func (*DeclareDefinitionsRequest) ProtoMessage() {}
 
 func (x *DeclareDefinitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[153]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12135,7 +12209,7 @@ func (x *DeclareDefinitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareDefinitionsRequest.ProtoReflect.Descriptor instead.
 func (*DeclareDefinitionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{153}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *DeclareDefinitionsRequest) GetExchanges() []*ExchangeDefinition {
@@ -12176,7 +12250,7 @@ type ExchangeDefinition struct {
 
 func (x *ExchangeDefinition) Reset() {
 	*x = ExchangeDefinition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[154]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12188,7 +12262,7 @@ func (x *ExchangeDefinition) String() string {
 func (*ExchangeDefinition) ProtoMessage() {}
 
 func (x *ExchangeDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[154]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12201,7 +12275,7 @@ func (x *ExchangeDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeDefinition.ProtoReflect.Descriptor instead.
 func (*ExchangeDefinition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{154}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *ExchangeDefinition) GetName() string {
@@ -12231,7 +12305,7 @@ type QueueDefinition struct {
 
 func (x *QueueDefinition) Reset() {
 	*x = QueueDefinition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[155]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12243,7 +12317,7 @@ func (x *QueueDefinition) String() string {
 func (*QueueDefinition) ProtoMessage() {}
 
 func (x *QueueDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[155]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12256,7 +12330,7 @@ func (x *QueueDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDefinition.ProtoReflect.Descriptor instead.
 func (*QueueDefinition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{155}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *QueueDefinition) GetName() string {
@@ -12289,7 +12363,7 @@ type QueuePolicy struct {
 
 func (x *QueuePolicy) Reset() {
 	*x = QueuePolicy{}
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12301,7 +12375,7 @@ func (x *QueuePolicy) String() string {
 func (*QueuePolicy) ProtoMessage() {}
 
 func (x *QueuePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12314,7 +12388,7 @@ func (x *QueuePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePolicy.ProtoReflect.Descriptor instead.
 func (*QueuePolicy) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *QueuePolicy) GetName() string {
@@ -12363,7 +12437,7 @@ type QueuePolicySpec struct {
 
 func (x *QueuePolicySpec) Reset() {
 	*x = QueuePolicySpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12375,7 +12449,7 @@ func (x *QueuePolicySpec) String() string {
 func (*QueuePolicySpec) ProtoMessage() {}
 
 func (x *QueuePolicySpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12388,7 +12462,7 @@ func (x *QueuePolicySpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePolicySpec.ProtoReflect.Descriptor instead.
 func (*QueuePolicySpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *QueuePolicySpec) GetPattern() string {
@@ -12432,7 +12506,7 @@ type ApplyQueuePolicyRequest struct {
 
 func (x *ApplyQueuePolicyRequest) Reset() {
 	*x = ApplyQueuePolicyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12444,7 +12518,7 @@ func (x *ApplyQueuePolicyRequest) String() string {
 func (*ApplyQueuePolicyRequest) ProtoMessage() {}
 
 func (x *ApplyQueuePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12457,7 +12531,7 @@ func (x *ApplyQueuePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyQueuePolicyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyQueuePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *ApplyQueuePolicyRequest) GetPolicy() *QueuePolicy {
@@ -12490,7 +12564,7 @@ type GetQueuePolicyRequest struct {
 
 func (x *GetQueuePolicyRequest) Reset() {
 	*x = GetQueuePolicyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12502,7 +12576,7 @@ func (x *GetQueuePolicyRequest) String() string {
 func (*GetQueuePolicyRequest) ProtoMessage() {}
 
 func (x *GetQueuePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12515,7 +12589,7 @@ func (x *GetQueuePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueuePolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetQueuePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *GetQueuePolicyRequest) GetName() string {
@@ -12535,7 +12609,7 @@ type ListQueuePoliciesRequest struct {
 
 func (x *ListQueuePoliciesRequest) Reset() {
 	*x = ListQueuePoliciesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12547,7 +12621,7 @@ func (x *ListQueuePoliciesRequest) String() string {
 func (*ListQueuePoliciesRequest) ProtoMessage() {}
 
 func (x *ListQueuePoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12560,7 +12634,7 @@ func (x *ListQueuePoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuePoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuePoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *ListQueuePoliciesRequest) GetPageToken() string {
@@ -12581,7 +12655,7 @@ type ListQueuePoliciesResponse struct {
 
 func (x *ListQueuePoliciesResponse) Reset() {
 	*x = ListQueuePoliciesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12593,7 +12667,7 @@ func (x *ListQueuePoliciesResponse) String() string {
 func (*ListQueuePoliciesResponse) ProtoMessage() {}
 
 func (x *ListQueuePoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12606,7 +12680,7 @@ func (x *ListQueuePoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuePoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuePoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ListQueuePoliciesResponse) GetPolicies() []*QueuePolicy {
@@ -12634,7 +12708,7 @@ type ArchiveRequest struct {
 
 func (x *ArchiveRequest) Reset() {
 	*x = ArchiveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12646,7 +12720,7 @@ func (x *ArchiveRequest) String() string {
 func (*ArchiveRequest) ProtoMessage() {}
 
 func (x *ArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12659,7 +12733,7 @@ func (x *ArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRequest.ProtoReflect.Descriptor instead.
 func (*ArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ArchiveRequest) GetHello() *PeerHello {
@@ -12685,7 +12759,7 @@ type ArchiveResponse struct {
 
 func (x *ArchiveResponse) Reset() {
 	*x = ArchiveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12697,7 +12771,7 @@ func (x *ArchiveResponse) String() string {
 func (*ArchiveResponse) ProtoMessage() {}
 
 func (x *ArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12710,7 +12784,7 @@ func (x *ArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveResponse.ProtoReflect.Descriptor instead.
 func (*ArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *ArchiveResponse) GetAnswer() []byte {
@@ -12731,7 +12805,7 @@ type SurveyRequest struct {
 
 func (x *SurveyRequest) Reset() {
 	*x = SurveyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12743,7 +12817,7 @@ func (x *SurveyRequest) String() string {
 func (*SurveyRequest) ProtoMessage() {}
 
 func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12756,7 +12830,7 @@ func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyRequest.ProtoReflect.Descriptor instead.
 func (*SurveyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *SurveyRequest) GetHello() *PeerHello {
@@ -12782,7 +12856,7 @@ type SurveyResponse struct {
 
 func (x *SurveyResponse) Reset() {
 	*x = SurveyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12794,7 +12868,7 @@ func (x *SurveyResponse) String() string {
 func (*SurveyResponse) ProtoMessage() {}
 
 func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12807,7 +12881,7 @@ func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyResponse.ProtoReflect.Descriptor instead.
 func (*SurveyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *SurveyResponse) GetAnswer() []byte {
@@ -12846,7 +12920,7 @@ type ForwardedSession struct {
 
 func (x *ForwardedSession) Reset() {
 	*x = ForwardedSession{}
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12858,7 +12932,7 @@ func (x *ForwardedSession) String() string {
 func (*ForwardedSession) ProtoMessage() {}
 
 func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12871,7 +12945,7 @@ func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedSession.ProtoReflect.Descriptor instead.
 func (*ForwardedSession) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *ForwardedSession) GetHello() *PeerHello {
@@ -12969,7 +13043,7 @@ type PassReplyRequest struct {
 
 func (x *PassReplyRequest) Reset() {
 	*x = PassReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12981,7 +13055,7 @@ func (x *PassReplyRequest) String() string {
 func (*PassReplyRequest) ProtoMessage() {}
 
 func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12994,7 +13068,7 @@ func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassReplyRequest.ProtoReflect.Descriptor instead.
 func (*PassReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *PassReplyRequest) GetHello() *PeerHello {
@@ -13027,7 +13101,7 @@ type CommittedRequest struct {
 
 func (x *CommittedRequest) Reset() {
 	*x = CommittedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13039,7 +13113,7 @@ func (x *CommittedRequest) String() string {
 func (*CommittedRequest) ProtoMessage() {}
 
 func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13052,7 +13126,7 @@ func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRequest.ProtoReflect.Descriptor instead.
 func (*CommittedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *CommittedRequest) GetHello() *PeerHello {
@@ -13071,7 +13145,7 @@ type CommittedResponse struct {
 
 func (x *CommittedResponse) Reset() {
 	*x = CommittedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13083,7 +13157,7 @@ func (x *CommittedResponse) String() string {
 func (*CommittedResponse) ProtoMessage() {}
 
 func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13096,7 +13170,7 @@ func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedResponse.ProtoReflect.Descriptor instead.
 func (*CommittedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *CommittedResponse) GetGroups() []*CommittedGroup {
@@ -13118,7 +13192,7 @@ type CommittedGroup struct {
 
 func (x *CommittedGroup) Reset() {
 	*x = CommittedGroup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13130,7 +13204,7 @@ func (x *CommittedGroup) String() string {
 func (*CommittedGroup) ProtoMessage() {}
 
 func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13143,7 +13217,7 @@ func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedGroup.ProtoReflect.Descriptor instead.
 func (*CommittedGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *CommittedGroup) GetGroup() uint64 {
@@ -13170,7 +13244,7 @@ type ReportDemandRequest struct {
 
 func (x *ReportDemandRequest) Reset() {
 	*x = ReportDemandRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13182,7 +13256,7 @@ func (x *ReportDemandRequest) String() string {
 func (*ReportDemandRequest) ProtoMessage() {}
 
 func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13195,7 +13269,7 @@ func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandRequest.ProtoReflect.Descriptor instead.
 func (*ReportDemandRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ReportDemandRequest) GetHello() *PeerHello {
@@ -13225,7 +13299,7 @@ type QuotaDemand struct {
 
 func (x *QuotaDemand) Reset() {
 	*x = QuotaDemand{}
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13237,7 +13311,7 @@ func (x *QuotaDemand) String() string {
 func (*QuotaDemand) ProtoMessage() {}
 
 func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13250,7 +13324,7 @@ func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaDemand.ProtoReflect.Descriptor instead.
 func (*QuotaDemand) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *QuotaDemand) GetQuota() uint64 {
@@ -13275,7 +13349,7 @@ type ReportDemandResponse struct {
 
 func (x *ReportDemandResponse) Reset() {
 	*x = ReportDemandResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13287,7 +13361,7 @@ func (x *ReportDemandResponse) String() string {
 func (*ReportDemandResponse) ProtoMessage() {}
 
 func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13300,7 +13374,7 @@ func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandResponse.ProtoReflect.Descriptor instead.
 func (*ReportDemandResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
 }
 
 type PositionedRequest struct {
@@ -13314,7 +13388,7 @@ type PositionedRequest struct {
 
 func (x *PositionedRequest) Reset() {
 	*x = PositionedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13326,7 +13400,7 @@ func (x *PositionedRequest) String() string {
 func (*PositionedRequest) ProtoMessage() {}
 
 func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13339,7 +13413,7 @@ func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedRequest.ProtoReflect.Descriptor instead.
 func (*PositionedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *PositionedRequest) GetHello() *PeerHello {
@@ -13366,7 +13440,7 @@ type PositionedResponse struct {
 
 func (x *PositionedResponse) Reset() {
 	*x = PositionedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13378,7 +13452,7 @@ func (x *PositionedResponse) String() string {
 func (*PositionedResponse) ProtoMessage() {}
 
 func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13391,7 +13465,7 @@ func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedResponse.ProtoReflect.Descriptor instead.
 func (*PositionedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *PositionedResponse) GetGroups() []uint64 {
@@ -13412,7 +13486,7 @@ type AwaitVersionRequest struct {
 
 func (x *AwaitVersionRequest) Reset() {
 	*x = AwaitVersionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13424,7 +13498,7 @@ func (x *AwaitVersionRequest) String() string {
 func (*AwaitVersionRequest) ProtoMessage() {}
 
 func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13437,7 +13511,7 @@ func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionRequest.ProtoReflect.Descriptor instead.
 func (*AwaitVersionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *AwaitVersionRequest) GetHello() *PeerHello {
@@ -13465,7 +13539,7 @@ type AwaitVersionResponse struct {
 
 func (x *AwaitVersionResponse) Reset() {
 	*x = AwaitVersionResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13477,7 +13551,7 @@ func (x *AwaitVersionResponse) String() string {
 func (*AwaitVersionResponse) ProtoMessage() {}
 
 func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13490,7 +13564,7 @@ func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionResponse.ProtoReflect.Descriptor instead.
 func (*AwaitVersionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *AwaitVersionResponse) GetVersion() uint64 {
@@ -13511,7 +13585,7 @@ type GroupPositionsRequest struct {
 
 func (x *GroupPositionsRequest) Reset() {
 	*x = GroupPositionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13523,7 +13597,7 @@ func (x *GroupPositionsRequest) String() string {
 func (*GroupPositionsRequest) ProtoMessage() {}
 
 func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13536,7 +13610,7 @@ func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsRequest.ProtoReflect.Descriptor instead.
 func (*GroupPositionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *GroupPositionsRequest) GetHello() *PeerHello {
@@ -13562,7 +13636,7 @@ type GroupPositionsResponse struct {
 
 func (x *GroupPositionsResponse) Reset() {
 	*x = GroupPositionsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13574,7 +13648,7 @@ func (x *GroupPositionsResponse) String() string {
 func (*GroupPositionsResponse) ProtoMessage() {}
 
 func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13587,7 +13661,7 @@ func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsResponse.ProtoReflect.Descriptor instead.
 func (*GroupPositionsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *GroupPositionsResponse) GetGroups() []*GroupPositions {
@@ -13611,7 +13685,7 @@ type GroupPositions struct {
 
 func (x *GroupPositions) Reset() {
 	*x = GroupPositions{}
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13623,7 +13697,7 @@ func (x *GroupPositions) String() string {
 func (*GroupPositions) ProtoMessage() {}
 
 func (x *GroupPositions) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13636,7 +13710,7 @@ func (x *GroupPositions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositions.ProtoReflect.Descriptor instead.
 func (*GroupPositions) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *GroupPositions) GetName() string {
@@ -13671,7 +13745,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13683,7 +13757,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13696,7 +13770,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *TransactRequest) GetHello() *PeerHello {
@@ -13723,7 +13797,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13735,7 +13809,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13748,7 +13822,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *TransactResponse) GetAnswer() []byte {
@@ -13773,7 +13847,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13785,7 +13859,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13798,7 +13872,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *ForwardRequest) GetHello() *PeerHello {
@@ -13845,7 +13919,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13857,7 +13931,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13870,7 +13944,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *ForwardResponse) GetBaseOffset() uint64 {
@@ -13890,7 +13964,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13902,7 +13976,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13915,7 +13989,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *HelloRequest) GetName() string {
@@ -13955,7 +14029,7 @@ type HelloResponse struct {
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13967,7 +14041,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13980,7 +14054,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *HelloResponse) GetName() string {
@@ -14049,7 +14123,7 @@ type PeerMember struct {
 
 func (x *PeerMember) Reset() {
 	*x = PeerMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14061,7 +14135,7 @@ func (x *PeerMember) String() string {
 func (*PeerMember) ProtoMessage() {}
 
 func (x *PeerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14074,7 +14148,7 @@ func (x *PeerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMember.ProtoReflect.Descriptor instead.
 func (*PeerMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *PeerMember) GetBrokerId() uint64 {
@@ -14102,7 +14176,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14114,7 +14188,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14127,7 +14201,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *FormRequest) GetClusterId() string {
@@ -14152,7 +14226,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14164,7 +14238,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14177,7 +14251,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
 }
 
 type JoinRequest struct {
@@ -14204,7 +14278,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14216,7 +14290,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14229,7 +14303,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *JoinRequest) GetName() string {
@@ -14312,7 +14386,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14324,7 +14398,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14337,7 +14411,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -14365,7 +14439,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14377,7 +14451,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14390,7 +14464,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *ProposeRequest) GetCommand() []byte {
@@ -14419,7 +14493,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14431,7 +14505,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14444,7 +14518,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *ProposeResponse) GetNumber() uint64 {
@@ -14510,7 +14584,7 @@ type PeerFrame struct {
 
 func (x *PeerFrame) Reset() {
 	*x = PeerFrame{}
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14522,7 +14596,7 @@ func (x *PeerFrame) String() string {
 func (*PeerFrame) ProtoMessage() {}
 
 func (x *PeerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14535,7 +14609,7 @@ func (x *PeerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFrame.ProtoReflect.Descriptor instead.
 func (*PeerFrame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *PeerFrame) GetHello() *PeerHello {
@@ -14696,7 +14770,7 @@ type PacedPulse struct {
 
 func (x *PacedPulse) Reset() {
 	*x = PacedPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14708,7 +14782,7 @@ func (x *PacedPulse) String() string {
 func (*PacedPulse) ProtoMessage() {}
 
 func (x *PacedPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14721,7 +14795,7 @@ func (x *PacedPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PacedPulse.ProtoReflect.Descriptor instead.
 func (*PacedPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *PacedPulse) GetPulse() *BrokerPulse {
@@ -14771,7 +14845,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14783,7 +14857,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14796,7 +14870,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -14839,7 +14913,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14851,7 +14925,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14864,7 +14938,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -14916,7 +14990,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14928,7 +15002,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14941,7 +15015,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -14984,7 +15058,7 @@ type IncarnationAnswer struct {
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14996,7 +15070,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15009,7 +15083,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -15090,7 +15164,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15102,7 +15176,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15115,7 +15189,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -15155,7 +15229,7 @@ type PeerHello struct {
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15167,7 +15241,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15180,7 +15254,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -15228,7 +15302,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15240,7 +15314,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15253,7 +15327,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -15301,7 +15375,7 @@ type LeaderList struct {
 
 func (x *LeaderList) Reset() {
 	*x = LeaderList{}
-	mi := &file_weir_v1_weir_proto_msgTypes[203]
+	mi := &file_weir_v1_weir_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15313,7 +15387,7 @@ func (x *LeaderList) String() string {
 func (*LeaderList) ProtoMessage() {}
 
 func (x *LeaderList) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[203]
+	mi := &file_weir_v1_weir_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15326,7 +15400,7 @@ func (x *LeaderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderList.ProtoReflect.Descriptor instead.
 func (*LeaderList) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{203}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *LeaderList) GetLeaders() []*LeaderAnnouncement {
@@ -15349,7 +15423,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[204]
+	mi := &file_weir_v1_weir_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15361,7 +15435,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[204]
+	mi := &file_weir_v1_weir_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15374,7 +15448,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{204}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -15417,7 +15491,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[205]
+	mi := &file_weir_v1_weir_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15429,7 +15503,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[205]
+	mi := &file_weir_v1_weir_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15442,7 +15516,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{205}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -15570,7 +15644,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[206]
+	mi := &file_weir_v1_weir_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15582,7 +15656,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[206]
+	mi := &file_weir_v1_weir_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15595,7 +15669,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{206}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -15641,7 +15715,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[207]
+	mi := &file_weir_v1_weir_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15653,7 +15727,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[207]
+	mi := &file_weir_v1_weir_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15666,7 +15740,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{207}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{208}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -16319,7 +16393,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\ffull_brokers\x18\r \x03(\x04R\vfullBrokers\x12'\n" +
 	"\x0fdamaged_brokers\x18\x0e \x03(\x04R\x0edamagedBrokers\x12\x1c\n" +
 	"\tunchanged\x18\x0f \x01(\bR\tunchanged\x120\n" +
-	"\aarchive\x18\x10 \x01(\v2\x16.weir.v1.ArchiveStatusR\aarchive\"\xc2\x02\n" +
+	"\aarchive\x18\x10 \x01(\v2\x16.weir.v1.ArchiveStatusR\aarchive\"\xf8\x02\n" +
 	"\rArchiveStatus\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12+\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x15.weir.v1.ArchiveStateR\x05state\x12\x18\n" +
@@ -16328,7 +16402,14 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\fnewest_exact\x18\x05 \x01(\v2\x15.weir.v1.ArchivePointR\vnewestExact\x12(\n" +
 	"\x04role\x18\x06 \x01(\x0e2\x14.weir.v1.ArchiveRoleR\x04role\x12*\n" +
 	"\x11source_cluster_id\x18\a \x01(\tR\x0fsourceClusterId\x12\x19\n" +
-	"\bis_final\x18\b \x01(\bR\aisFinal\"?\n" +
+	"\bis_final\x18\b \x01(\bR\aisFinal\x124\n" +
+	"\brecovery\x18\t \x01(\v2\x18.weir.v1.ArchiveRecoveryR\brecovery\"\x91\x01\n" +
+	"\x0fArchiveRecovery\x12+\n" +
+	"\x05point\x18\x01 \x01(\v2\x15.weir.v1.ArchivePointR\x05point\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x02 \x01(\rR\n" +
+	"partitions\x121\n" +
+	"\x14recovered_partitions\x18\x03 \x01(\rR\x13recoveredPartitions\"?\n" +
 	"\fArchivePoint\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x04R\x06timeMs\"\x91\x02\n" +
@@ -17132,7 +17213,7 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 212)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 213)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(MessageState)(0),                      // 0: weir.v1.MessageState
 	(ArchiveState)(0),                      // 1: weir.v1.ArchiveState
@@ -17235,124 +17316,125 @@ var file_weir_v1_weir_proto_goTypes = []any{
 	(*GetMetadataRequest)(nil),             // 98: weir.v1.GetMetadataRequest
 	(*GetMetadataResponse)(nil),            // 99: weir.v1.GetMetadataResponse
 	(*ArchiveStatus)(nil),                  // 100: weir.v1.ArchiveStatus
-	(*ArchivePoint)(nil),                   // 101: weir.v1.ArchivePoint
-	(*Broker)(nil),                         // 102: weir.v1.Broker
-	(*Topic)(nil),                          // 103: weir.v1.Topic
-	(*Partition)(nil),                      // 104: weir.v1.Partition
-	(*TopicSpec)(nil),                      // 105: weir.v1.TopicSpec
-	(*Cleanup)(nil),                        // 106: weir.v1.Cleanup
-	(*Subscription)(nil),                   // 107: weir.v1.Subscription
-	(*PolicyEffect)(nil),                   // 108: weir.v1.PolicyEffect
-	(*Queue)(nil),                          // 109: weir.v1.Queue
-	(*EarlierLifetime)(nil),                // 110: weir.v1.EarlierLifetime
-	(*DeadLetterExchange)(nil),             // 111: weir.v1.DeadLetterExchange
-	(*SubscriptionSpec)(nil),               // 112: weir.v1.SubscriptionSpec
-	(*QueueSettings)(nil),                  // 113: weir.v1.QueueSettings
-	(*BacklogQuota)(nil),                   // 114: weir.v1.BacklogQuota
-	(*Push)(nil),                           // 115: weir.v1.Push
-	(*PushHeader)(nil),                     // 116: weir.v1.PushHeader
-	(*Group)(nil),                          // 117: weir.v1.Group
-	(*GroupTopic)(nil),                     // 118: weir.v1.GroupTopic
-	(*GroupOffset)(nil),                    // 119: weir.v1.GroupOffset
-	(*GroupMember)(nil),                    // 120: weir.v1.GroupMember
-	(*GroupAssignment)(nil),                // 121: weir.v1.GroupAssignment
-	(*ListGroupsRequest)(nil),              // 122: weir.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),             // 123: weir.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),           // 124: weir.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),          // 125: weir.v1.DescribeGroupResponse
-	(*ResetGroupRequest)(nil),              // 126: weir.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),             // 127: weir.v1.ResetGroupResponse
-	(*DeleteGroupRequest)(nil),             // 128: weir.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),            // 129: weir.v1.DeleteGroupResponse
-	(*InboxRequest)(nil),                   // 130: weir.v1.InboxRequest
-	(*InboxMessage)(nil),                   // 131: weir.v1.InboxMessage
-	(*ReplyRequest)(nil),                   // 132: weir.v1.ReplyRequest
-	(*ReplyResponse)(nil),                  // 133: weir.v1.ReplyResponse
-	(*ApplyTopicRequest)(nil),              // 134: weir.v1.ApplyTopicRequest
-	(*ApplySubscriptionRequest)(nil),       // 135: weir.v1.ApplySubscriptionRequest
-	(*ChangeTopicRequest)(nil),             // 136: weir.v1.ChangeTopicRequest
-	(*ChangeSubscriptionRequest)(nil),      // 137: weir.v1.ChangeSubscriptionRequest
-	(*SnapshotRequest)(nil),                // 138: weir.v1.SnapshotRequest
-	(*OpenRedriveRequest)(nil),             // 139: weir.v1.OpenRedriveRequest
-	(*OpenRedriveResponse)(nil),            // 140: weir.v1.OpenRedriveResponse
-	(*DeleteRequest)(nil),                  // 141: weir.v1.DeleteRequest
-	(*AddBrokerRequest)(nil),               // 142: weir.v1.AddBrokerRequest
-	(*AddBrokerResponse)(nil),              // 143: weir.v1.AddBrokerResponse
-	(*DrainBrokerRequest)(nil),             // 144: weir.v1.DrainBrokerRequest
-	(*SetBrokerRackRequest)(nil),           // 145: weir.v1.SetBrokerRackRequest
-	(*FinalizeUpgradeRequest)(nil),         // 146: weir.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),        // 147: weir.v1.FinalizeUpgradeResponse
-	(*SetLogLevelRequest)(nil),             // 148: weir.v1.SetLogLevelRequest
-	(*ApplyResponse)(nil),                  // 149: weir.v1.ApplyResponse
-	(*ExchangeSpec)(nil),                   // 150: weir.v1.ExchangeSpec
-	(*Exchange)(nil),                       // 151: weir.v1.Exchange
-	(*Binding)(nil),                        // 152: weir.v1.Binding
-	(*ApplyExchangeRequest)(nil),           // 153: weir.v1.ApplyExchangeRequest
-	(*GetExchangeRequest)(nil),             // 154: weir.v1.GetExchangeRequest
-	(*ListExchangesRequest)(nil),           // 155: weir.v1.ListExchangesRequest
-	(*ListExchangesResponse)(nil),          // 156: weir.v1.ListExchangesResponse
-	(*ListBindingsRequest)(nil),            // 157: weir.v1.ListBindingsRequest
-	(*ListBindingsResponse)(nil),           // 158: weir.v1.ListBindingsResponse
-	(*BindingStatus)(nil),                  // 159: weir.v1.BindingStatus
-	(*DeclareDefinitionsRequest)(nil),      // 160: weir.v1.DeclareDefinitionsRequest
-	(*ExchangeDefinition)(nil),             // 161: weir.v1.ExchangeDefinition
-	(*QueueDefinition)(nil),                // 162: weir.v1.QueueDefinition
-	(*QueuePolicy)(nil),                    // 163: weir.v1.QueuePolicy
-	(*QueuePolicySpec)(nil),                // 164: weir.v1.QueuePolicySpec
-	(*ApplyQueuePolicyRequest)(nil),        // 165: weir.v1.ApplyQueuePolicyRequest
-	(*GetQueuePolicyRequest)(nil),          // 166: weir.v1.GetQueuePolicyRequest
-	(*ListQueuePoliciesRequest)(nil),       // 167: weir.v1.ListQueuePoliciesRequest
-	(*ListQueuePoliciesResponse)(nil),      // 168: weir.v1.ListQueuePoliciesResponse
-	(*ArchiveRequest)(nil),                 // 169: weir.v1.ArchiveRequest
-	(*ArchiveResponse)(nil),                // 170: weir.v1.ArchiveResponse
-	(*SurveyRequest)(nil),                  // 171: weir.v1.SurveyRequest
-	(*SurveyResponse)(nil),                 // 172: weir.v1.SurveyResponse
-	(*ForwardedSession)(nil),               // 173: weir.v1.ForwardedSession
-	(*PassReplyRequest)(nil),               // 174: weir.v1.PassReplyRequest
-	(*CommittedRequest)(nil),               // 175: weir.v1.CommittedRequest
-	(*CommittedResponse)(nil),              // 176: weir.v1.CommittedResponse
-	(*CommittedGroup)(nil),                 // 177: weir.v1.CommittedGroup
-	(*ReportDemandRequest)(nil),            // 178: weir.v1.ReportDemandRequest
-	(*QuotaDemand)(nil),                    // 179: weir.v1.QuotaDemand
-	(*ReportDemandResponse)(nil),           // 180: weir.v1.ReportDemandResponse
-	(*PositionedRequest)(nil),              // 181: weir.v1.PositionedRequest
-	(*PositionedResponse)(nil),             // 182: weir.v1.PositionedResponse
-	(*AwaitVersionRequest)(nil),            // 183: weir.v1.AwaitVersionRequest
-	(*AwaitVersionResponse)(nil),           // 184: weir.v1.AwaitVersionResponse
-	(*GroupPositionsRequest)(nil),          // 185: weir.v1.GroupPositionsRequest
-	(*GroupPositionsResponse)(nil),         // 186: weir.v1.GroupPositionsResponse
-	(*GroupPositions)(nil),                 // 187: weir.v1.GroupPositions
-	(*TransactRequest)(nil),                // 188: weir.v1.TransactRequest
-	(*TransactResponse)(nil),               // 189: weir.v1.TransactResponse
-	(*ForwardRequest)(nil),                 // 190: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 191: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 192: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 193: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 194: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 195: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 196: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 197: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 198: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 199: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 200: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 201: weir.v1.PeerFrame
-	(*PacedPulse)(nil),                     // 202: weir.v1.PacedPulse
-	(*CleanedReplica)(nil),                 // 203: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 204: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 205: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 206: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 207: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 208: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 209: weir.v1.LeaderAnnouncement
-	(*LeaderList)(nil),                     // 210: weir.v1.LeaderList
-	(*DamagedReplica)(nil),                 // 211: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 212: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 213: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 214: weir.v1.PeerDone
-	nil,                                    // 215: weir.v1.Queue.ArgumentsEntry
-	nil,                                    // 216: weir.v1.QueueDefinition.ArgumentsEntry
-	nil,                                    // 217: weir.v1.QueuePolicySpec.DefinitionEntry
-	nil,                                    // 218: weir.v1.GroupPositions.OffsetsEntry
+	(*ArchiveRecovery)(nil),                // 101: weir.v1.ArchiveRecovery
+	(*ArchivePoint)(nil),                   // 102: weir.v1.ArchivePoint
+	(*Broker)(nil),                         // 103: weir.v1.Broker
+	(*Topic)(nil),                          // 104: weir.v1.Topic
+	(*Partition)(nil),                      // 105: weir.v1.Partition
+	(*TopicSpec)(nil),                      // 106: weir.v1.TopicSpec
+	(*Cleanup)(nil),                        // 107: weir.v1.Cleanup
+	(*Subscription)(nil),                   // 108: weir.v1.Subscription
+	(*PolicyEffect)(nil),                   // 109: weir.v1.PolicyEffect
+	(*Queue)(nil),                          // 110: weir.v1.Queue
+	(*EarlierLifetime)(nil),                // 111: weir.v1.EarlierLifetime
+	(*DeadLetterExchange)(nil),             // 112: weir.v1.DeadLetterExchange
+	(*SubscriptionSpec)(nil),               // 113: weir.v1.SubscriptionSpec
+	(*QueueSettings)(nil),                  // 114: weir.v1.QueueSettings
+	(*BacklogQuota)(nil),                   // 115: weir.v1.BacklogQuota
+	(*Push)(nil),                           // 116: weir.v1.Push
+	(*PushHeader)(nil),                     // 117: weir.v1.PushHeader
+	(*Group)(nil),                          // 118: weir.v1.Group
+	(*GroupTopic)(nil),                     // 119: weir.v1.GroupTopic
+	(*GroupOffset)(nil),                    // 120: weir.v1.GroupOffset
+	(*GroupMember)(nil),                    // 121: weir.v1.GroupMember
+	(*GroupAssignment)(nil),                // 122: weir.v1.GroupAssignment
+	(*ListGroupsRequest)(nil),              // 123: weir.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),             // 124: weir.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),           // 125: weir.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),          // 126: weir.v1.DescribeGroupResponse
+	(*ResetGroupRequest)(nil),              // 127: weir.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),             // 128: weir.v1.ResetGroupResponse
+	(*DeleteGroupRequest)(nil),             // 129: weir.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),            // 130: weir.v1.DeleteGroupResponse
+	(*InboxRequest)(nil),                   // 131: weir.v1.InboxRequest
+	(*InboxMessage)(nil),                   // 132: weir.v1.InboxMessage
+	(*ReplyRequest)(nil),                   // 133: weir.v1.ReplyRequest
+	(*ReplyResponse)(nil),                  // 134: weir.v1.ReplyResponse
+	(*ApplyTopicRequest)(nil),              // 135: weir.v1.ApplyTopicRequest
+	(*ApplySubscriptionRequest)(nil),       // 136: weir.v1.ApplySubscriptionRequest
+	(*ChangeTopicRequest)(nil),             // 137: weir.v1.ChangeTopicRequest
+	(*ChangeSubscriptionRequest)(nil),      // 138: weir.v1.ChangeSubscriptionRequest
+	(*SnapshotRequest)(nil),                // 139: weir.v1.SnapshotRequest
+	(*OpenRedriveRequest)(nil),             // 140: weir.v1.OpenRedriveRequest
+	(*OpenRedriveResponse)(nil),            // 141: weir.v1.OpenRedriveResponse
+	(*DeleteRequest)(nil),                  // 142: weir.v1.DeleteRequest
+	(*AddBrokerRequest)(nil),               // 143: weir.v1.AddBrokerRequest
+	(*AddBrokerResponse)(nil),              // 144: weir.v1.AddBrokerResponse
+	(*DrainBrokerRequest)(nil),             // 145: weir.v1.DrainBrokerRequest
+	(*SetBrokerRackRequest)(nil),           // 146: weir.v1.SetBrokerRackRequest
+	(*FinalizeUpgradeRequest)(nil),         // 147: weir.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),        // 148: weir.v1.FinalizeUpgradeResponse
+	(*SetLogLevelRequest)(nil),             // 149: weir.v1.SetLogLevelRequest
+	(*ApplyResponse)(nil),                  // 150: weir.v1.ApplyResponse
+	(*ExchangeSpec)(nil),                   // 151: weir.v1.ExchangeSpec
+	(*Exchange)(nil),                       // 152: weir.v1.Exchange
+	(*Binding)(nil),                        // 153: weir.v1.Binding
+	(*ApplyExchangeRequest)(nil),           // 154: weir.v1.ApplyExchangeRequest
+	(*GetExchangeRequest)(nil),             // 155: weir.v1.GetExchangeRequest
+	(*ListExchangesRequest)(nil),           // 156: weir.v1.ListExchangesRequest
+	(*ListExchangesResponse)(nil),          // 157: weir.v1.ListExchangesResponse
+	(*ListBindingsRequest)(nil),            // 158: weir.v1.ListBindingsRequest
+	(*ListBindingsResponse)(nil),           // 159: weir.v1.ListBindingsResponse
+	(*BindingStatus)(nil),                  // 160: weir.v1.BindingStatus
+	(*DeclareDefinitionsRequest)(nil),      // 161: weir.v1.DeclareDefinitionsRequest
+	(*ExchangeDefinition)(nil),             // 162: weir.v1.ExchangeDefinition
+	(*QueueDefinition)(nil),                // 163: weir.v1.QueueDefinition
+	(*QueuePolicy)(nil),                    // 164: weir.v1.QueuePolicy
+	(*QueuePolicySpec)(nil),                // 165: weir.v1.QueuePolicySpec
+	(*ApplyQueuePolicyRequest)(nil),        // 166: weir.v1.ApplyQueuePolicyRequest
+	(*GetQueuePolicyRequest)(nil),          // 167: weir.v1.GetQueuePolicyRequest
+	(*ListQueuePoliciesRequest)(nil),       // 168: weir.v1.ListQueuePoliciesRequest
+	(*ListQueuePoliciesResponse)(nil),      // 169: weir.v1.ListQueuePoliciesResponse
+	(*ArchiveRequest)(nil),                 // 170: weir.v1.ArchiveRequest
+	(*ArchiveResponse)(nil),                // 171: weir.v1.ArchiveResponse
+	(*SurveyRequest)(nil),                  // 172: weir.v1.SurveyRequest
+	(*SurveyResponse)(nil),                 // 173: weir.v1.SurveyResponse
+	(*ForwardedSession)(nil),               // 174: weir.v1.ForwardedSession
+	(*PassReplyRequest)(nil),               // 175: weir.v1.PassReplyRequest
+	(*CommittedRequest)(nil),               // 176: weir.v1.CommittedRequest
+	(*CommittedResponse)(nil),              // 177: weir.v1.CommittedResponse
+	(*CommittedGroup)(nil),                 // 178: weir.v1.CommittedGroup
+	(*ReportDemandRequest)(nil),            // 179: weir.v1.ReportDemandRequest
+	(*QuotaDemand)(nil),                    // 180: weir.v1.QuotaDemand
+	(*ReportDemandResponse)(nil),           // 181: weir.v1.ReportDemandResponse
+	(*PositionedRequest)(nil),              // 182: weir.v1.PositionedRequest
+	(*PositionedResponse)(nil),             // 183: weir.v1.PositionedResponse
+	(*AwaitVersionRequest)(nil),            // 184: weir.v1.AwaitVersionRequest
+	(*AwaitVersionResponse)(nil),           // 185: weir.v1.AwaitVersionResponse
+	(*GroupPositionsRequest)(nil),          // 186: weir.v1.GroupPositionsRequest
+	(*GroupPositionsResponse)(nil),         // 187: weir.v1.GroupPositionsResponse
+	(*GroupPositions)(nil),                 // 188: weir.v1.GroupPositions
+	(*TransactRequest)(nil),                // 189: weir.v1.TransactRequest
+	(*TransactResponse)(nil),               // 190: weir.v1.TransactResponse
+	(*ForwardRequest)(nil),                 // 191: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 192: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 193: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 194: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 195: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 196: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 197: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 198: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 199: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 200: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 201: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 202: weir.v1.PeerFrame
+	(*PacedPulse)(nil),                     // 203: weir.v1.PacedPulse
+	(*CleanedReplica)(nil),                 // 204: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 205: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 206: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 207: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 208: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 209: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 210: weir.v1.LeaderAnnouncement
+	(*LeaderList)(nil),                     // 211: weir.v1.LeaderList
+	(*DamagedReplica)(nil),                 // 212: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 213: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 214: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 215: weir.v1.PeerDone
+	nil,                                    // 216: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 217: weir.v1.QueueDefinition.ArgumentsEntry
+	nil,                                    // 218: weir.v1.QueuePolicySpec.DefinitionEntry
+	nil,                                    // 219: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
 	8,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
@@ -17414,268 +17496,270 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	95,  // 56: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
 	96,  // 57: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
 	97,  // 58: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
-	102, // 59: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
-	103, // 60: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
-	107, // 61: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
-	104, // 62: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
+	103, // 59: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
+	104, // 60: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
+	108, // 61: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
+	105, // 62: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
 	100, // 63: weir.v1.GetMetadataResponse.archive:type_name -> weir.v1.ArchiveStatus
 	1,   // 64: weir.v1.ArchiveStatus.state:type_name -> weir.v1.ArchiveState
-	101, // 65: weir.v1.ArchiveStatus.newest:type_name -> weir.v1.ArchivePoint
-	101, // 66: weir.v1.ArchiveStatus.newest_exact:type_name -> weir.v1.ArchivePoint
+	102, // 65: weir.v1.ArchiveStatus.newest:type_name -> weir.v1.ArchivePoint
+	102, // 66: weir.v1.ArchiveStatus.newest_exact:type_name -> weir.v1.ArchivePoint
 	2,   // 67: weir.v1.ArchiveStatus.role:type_name -> weir.v1.ArchiveRole
-	105, // 68: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
-	104, // 69: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
-	106, // 70: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
-	3,   // 71: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
-	112, // 72: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
-	109, // 73: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
-	108, // 74: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
-	112, // 75: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
-	109, // 76: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
-	215, // 77: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
-	111, // 78: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	110, // 79: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
-	4,   // 80: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
-	115, // 81: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
-	114, // 82: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
-	113, // 83: weir.v1.SubscriptionSpec.queue:type_name -> weir.v1.QueueSettings
-	111, // 84: weir.v1.QueueSettings.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	116, // 85: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
-	118, // 86: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
-	119, // 87: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
-	121, // 88: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
-	117, // 89: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
-	117, // 90: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
-	120, // 91: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
-	118, // 92: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
-	7,   // 93: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
-	7,   // 94: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
-	105, // 95: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	112, // 96: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	105, // 97: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	105, // 98: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
-	112, // 99: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	112, // 100: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
-	5,   // 101: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
-	150, // 102: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
-	8,   // 103: weir.v1.Binding.arguments:type_name -> weir.v1.Header
-	150, // 104: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
-	152, // 105: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
-	151, // 106: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
-	152, // 107: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
-	159, // 108: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
-	152, // 109: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
-	161, // 110: weir.v1.DeclareDefinitionsRequest.exchanges:type_name -> weir.v1.ExchangeDefinition
-	162, // 111: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
-	152, // 112: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
-	150, // 113: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
-	216, // 114: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
-	164, // 115: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
-	217, // 116: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
-	163, // 117: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
-	163, // 118: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
-	163, // 119: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
-	208, // 120: weir.v1.ArchiveRequest.hello:type_name -> weir.v1.PeerHello
-	208, // 121: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
-	208, // 122: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	208, // 123: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	7,   // 124: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	208, // 125: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	177, // 126: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	208, // 127: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	179, // 128: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	208, // 129: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	208, // 130: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
-	208, // 131: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	187, // 132: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	218, // 133: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	208, // 134: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	208, // 135: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	194, // 136: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	208, // 137: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	208, // 138: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	208, // 139: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	212, // 140: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	209, // 141: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	6,   // 142: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	207, // 143: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	204, // 144: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	205, // 145: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	206, // 146: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	211, // 147: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	203, // 148: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	210, // 149: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
-	202, // 150: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
-	204, // 151: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
-	209, // 152: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
-	213, // 153: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	9,   // 154: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	23,  // 155: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	11,  // 156: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
-	19,  // 157: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
-	21,  // 158: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	26,  // 159: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	34,  // 160: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	34,  // 161: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	28,  // 162: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
-	37,  // 163: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	39,  // 164: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	30,  // 165: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	32,  // 166: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	77,  // 167: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	51,  // 168: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	54,  // 169: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	57,  // 170: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	58,  // 171: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	59,  // 172: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	62,  // 173: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	66,  // 174: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	63,  // 175: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	68,  // 176: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	70,  // 177: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	91,  // 178: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	89,  // 179: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	41,  // 180: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
-	44,  // 181: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
-	46,  // 182: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
-	44,  // 183: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
-	48,  // 184: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
-	98,  // 185: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	93,  // 186: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	122, // 187: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	124, // 188: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	126, // 189: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	128, // 190: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	130, // 191: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	132, // 192: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	134, // 193: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	136, // 194: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	141, // 195: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	135, // 196: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	137, // 197: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	141, // 198: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	138, // 199: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	138, // 200: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	139, // 201: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	142, // 202: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	144, // 203: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	145, // 204: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	146, // 205: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	148, // 206: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	153, // 207: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	141, // 208: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	152, // 209: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	152, // 210: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	154, // 211: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	155, // 212: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	157, // 213: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	160, // 214: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
-	165, // 215: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
-	141, // 216: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
-	166, // 217: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
-	167, // 218: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
-	192, // 219: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	195, // 220: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	195, // 221: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	197, // 222: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	199, // 223: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	201, // 224: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	190, // 225: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	174, // 226: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	175, // 227: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	181, // 228: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	185, // 229: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	178, // 230: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	188, // 231: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	183, // 232: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	171, // 233: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
-	169, // 234: weir.v1.Peer.Archive:input_type -> weir.v1.ArchiveRequest
-	17,  // 235: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	24,  // 236: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	14,  // 237: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
-	20,  // 238: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
-	22,  // 239: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	27,  // 240: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	35,  // 241: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	35,  // 242: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	29,  // 243: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
-	38,  // 244: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	40,  // 245: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	31,  // 246: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	33,  // 247: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	83,  // 248: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	52,  // 249: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	55,  // 250: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	60,  // 251: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	60,  // 252: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	60,  // 253: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	65,  // 254: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	67,  // 255: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	64,  // 256: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	69,  // 257: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	73,  // 258: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	92,  // 259: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	90,  // 260: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	42,  // 261: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
-	45,  // 262: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
-	47,  // 263: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
-	64,  // 264: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	49,  // 265: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
-	99,  // 266: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	94,  // 267: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	123, // 268: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	125, // 269: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	127, // 270: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	129, // 271: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	131, // 272: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	133, // 273: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	149, // 274: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	149, // 275: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	149, // 276: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	149, // 277: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	149, // 278: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	149, // 279: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	149, // 280: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	149, // 281: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	140, // 282: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	143, // 283: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	149, // 284: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	149, // 285: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	147, // 286: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	149, // 287: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	149, // 288: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	149, // 289: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	149, // 290: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	149, // 291: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	151, // 292: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	156, // 293: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	158, // 294: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	149, // 295: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
-	149, // 296: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
-	149, // 297: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
-	163, // 298: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
-	168, // 299: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
-	193, // 300: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	196, // 301: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	196, // 302: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	198, // 303: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	200, // 304: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	214, // 305: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	191, // 306: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	133, // 307: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	176, // 308: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	182, // 309: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	186, // 310: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	180, // 311: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	189, // 312: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	184, // 313: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	172, // 314: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
-	170, // 315: weir.v1.Peer.Archive:output_type -> weir.v1.ArchiveResponse
-	235, // [235:316] is the sub-list for method output_type
-	154, // [154:235] is the sub-list for method input_type
-	154, // [154:154] is the sub-list for extension type_name
-	154, // [154:154] is the sub-list for extension extendee
-	0,   // [0:154] is the sub-list for field type_name
+	101, // 68: weir.v1.ArchiveStatus.recovery:type_name -> weir.v1.ArchiveRecovery
+	102, // 69: weir.v1.ArchiveRecovery.point:type_name -> weir.v1.ArchivePoint
+	106, // 70: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
+	105, // 71: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
+	107, // 72: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
+	3,   // 73: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
+	113, // 74: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
+	110, // 75: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
+	109, // 76: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
+	113, // 77: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
+	110, // 78: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
+	216, // 79: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	112, // 80: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	111, // 81: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
+	4,   // 82: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
+	116, // 83: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
+	115, // 84: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
+	114, // 85: weir.v1.SubscriptionSpec.queue:type_name -> weir.v1.QueueSettings
+	112, // 86: weir.v1.QueueSettings.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	117, // 87: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
+	119, // 88: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
+	120, // 89: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
+	122, // 90: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
+	118, // 91: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
+	118, // 92: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
+	121, // 93: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
+	119, // 94: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
+	7,   // 95: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
+	7,   // 96: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
+	106, // 97: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	113, // 98: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	106, // 99: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	106, // 100: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
+	113, // 101: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	113, // 102: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
+	5,   // 103: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
+	151, // 104: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
+	8,   // 105: weir.v1.Binding.arguments:type_name -> weir.v1.Header
+	151, // 106: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
+	153, // 107: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
+	152, // 108: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
+	153, // 109: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
+	160, // 110: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
+	153, // 111: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
+	162, // 112: weir.v1.DeclareDefinitionsRequest.exchanges:type_name -> weir.v1.ExchangeDefinition
+	163, // 113: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
+	153, // 114: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
+	151, // 115: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
+	217, // 116: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
+	165, // 117: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
+	218, // 118: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
+	164, // 119: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
+	164, // 120: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
+	164, // 121: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
+	209, // 122: weir.v1.ArchiveRequest.hello:type_name -> weir.v1.PeerHello
+	209, // 123: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
+	209, // 124: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	209, // 125: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	7,   // 126: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	209, // 127: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	178, // 128: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	209, // 129: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	180, // 130: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	209, // 131: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	209, // 132: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	209, // 133: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	188, // 134: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	219, // 135: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	209, // 136: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	209, // 137: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	195, // 138: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	209, // 139: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	209, // 140: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	209, // 141: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	213, // 142: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	210, // 143: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	6,   // 144: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	208, // 145: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	205, // 146: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	206, // 147: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	207, // 148: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	212, // 149: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	204, // 150: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	211, // 151: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
+	203, // 152: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
+	205, // 153: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
+	210, // 154: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
+	214, // 155: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	9,   // 156: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	23,  // 157: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	11,  // 158: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
+	19,  // 159: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
+	21,  // 160: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	26,  // 161: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	34,  // 162: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	34,  // 163: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	28,  // 164: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
+	37,  // 165: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	39,  // 166: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	30,  // 167: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	32,  // 168: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	77,  // 169: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	51,  // 170: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	54,  // 171: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	57,  // 172: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	58,  // 173: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	59,  // 174: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	62,  // 175: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	66,  // 176: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	63,  // 177: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	68,  // 178: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	70,  // 179: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	91,  // 180: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	89,  // 181: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	41,  // 182: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
+	44,  // 183: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
+	46,  // 184: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
+	44,  // 185: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
+	48,  // 186: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
+	98,  // 187: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	93,  // 188: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	123, // 189: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	125, // 190: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	127, // 191: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	129, // 192: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	131, // 193: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	133, // 194: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	135, // 195: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	137, // 196: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	142, // 197: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	136, // 198: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	138, // 199: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	142, // 200: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	139, // 201: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	139, // 202: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	140, // 203: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	143, // 204: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	145, // 205: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	146, // 206: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	147, // 207: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	149, // 208: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	154, // 209: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	142, // 210: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	153, // 211: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	153, // 212: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	155, // 213: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	156, // 214: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	158, // 215: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	161, // 216: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
+	166, // 217: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
+	142, // 218: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
+	167, // 219: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
+	168, // 220: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
+	193, // 221: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	196, // 222: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	196, // 223: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	198, // 224: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	200, // 225: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	202, // 226: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	191, // 227: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	175, // 228: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	176, // 229: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	182, // 230: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	186, // 231: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	179, // 232: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	189, // 233: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	184, // 234: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	172, // 235: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
+	170, // 236: weir.v1.Peer.Archive:input_type -> weir.v1.ArchiveRequest
+	17,  // 237: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	24,  // 238: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	14,  // 239: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
+	20,  // 240: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
+	22,  // 241: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	27,  // 242: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	35,  // 243: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	35,  // 244: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	29,  // 245: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
+	38,  // 246: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	40,  // 247: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	31,  // 248: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	33,  // 249: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	83,  // 250: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	52,  // 251: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	55,  // 252: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	60,  // 253: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	60,  // 254: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	60,  // 255: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	65,  // 256: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	67,  // 257: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	64,  // 258: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	69,  // 259: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	73,  // 260: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	92,  // 261: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	90,  // 262: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	42,  // 263: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
+	45,  // 264: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
+	47,  // 265: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
+	64,  // 266: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	49,  // 267: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
+	99,  // 268: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	94,  // 269: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	124, // 270: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	126, // 271: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	128, // 272: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	130, // 273: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	132, // 274: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	134, // 275: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	150, // 276: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	150, // 277: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	150, // 278: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	150, // 279: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	150, // 280: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	150, // 281: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	150, // 282: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	150, // 283: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	141, // 284: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	144, // 285: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	150, // 286: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	150, // 287: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	148, // 288: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	150, // 289: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	150, // 290: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	150, // 291: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	150, // 292: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	150, // 293: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	152, // 294: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	157, // 295: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	159, // 296: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	150, // 297: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
+	150, // 298: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
+	150, // 299: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
+	164, // 300: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
+	169, // 301: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
+	194, // 302: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	197, // 303: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	197, // 304: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	199, // 305: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	201, // 306: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	215, // 307: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	192, // 308: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	134, // 309: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	177, // 310: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	183, // 311: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	187, // 312: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	181, // 313: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	190, // 314: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	185, // 315: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	173, // 316: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
+	171, // 317: weir.v1.Peer.Archive:output_type -> weir.v1.ArchiveResponse
+	237, // [237:318] is the sub-list for method output_type
+	156, // [156:237] is the sub-list for method input_type
+	156, // [156:156] is the sub-list for extension type_name
+	156, // [156:156] is the sub-list for extension extendee
+	0,   // [0:156] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -17748,27 +17832,27 @@ func file_weir_v1_weir_proto_init() {
 	file_weir_v1_weir_proto_msgTypes[87].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[90].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[91].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[98].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[99].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[100].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[104].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[101].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[105].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[106].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[107].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[108].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[113].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[129].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[109].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[114].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[130].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[194].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[131].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[195].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[202].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[196].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[203].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   212,
+			NumMessages:   213,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

@@ -10,7 +10,7 @@ pub struct GetReportRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetReportResponse {
-    /// An encoded `weir_core::data_loss::BrokerReport`.
+    /// An encoded `weir_core::recovery::data_loss::BrokerReport`.
     #[prost(bytes = "bytes", tag = "1")]
     pub report: ::prost::bytes::Bytes,
 }

@@ -1319,7 +1319,7 @@ class GetMetadataResponse(_message.Message):
     def __init__(self, cluster_id: _Optional[str] = ..., version: _Optional[int] = ..., brokers: _Optional[_Iterable[_Union[Broker, _Mapping]]] = ..., topics: _Optional[_Iterable[_Union[Topic, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[Subscription, _Mapping]]] = ..., answered_by: _Optional[int] = ..., controller: _Optional[int] = ..., metadata_group: _Optional[_Union[Partition, _Mapping]] = ..., rolled_back_brokers: _Optional[_Iterable[int]] = ..., next_page_token: _Optional[str] = ..., feature_level: _Optional[int] = ..., namespace: _Optional[str] = ..., full_brokers: _Optional[_Iterable[int]] = ..., damaged_brokers: _Optional[_Iterable[int]] = ..., unchanged: bool = ..., archive: _Optional[_Union[ArchiveStatus, _Mapping]] = ...) -> None: ...
 
 class ArchiveStatus(_message.Message):
-    __slots__ = ("url", "state", "message", "newest", "newest_exact", "role", "source_cluster_id", "is_final")
+    __slots__ = ("url", "state", "message", "newest", "newest_exact", "role", "source_cluster_id", "is_final", "recovery")
     URL_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     MESSAGE_FIELD_NUMBER: _ClassVar[int]
@@ -1328,6 +1328,7 @@ class ArchiveStatus(_message.Message):
     ROLE_FIELD_NUMBER: _ClassVar[int]
     SOURCE_CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     IS_FINAL_FIELD_NUMBER: _ClassVar[int]
+    RECOVERY_FIELD_NUMBER: _ClassVar[int]
     url: str
     state: ArchiveState
     message: str
@@ -1336,7 +1337,18 @@ class ArchiveStatus(_message.Message):
     role: ArchiveRole
     source_cluster_id: str
     is_final: bool
-    def __init__(self, url: _Optional[str] = ..., state: _Optional[_Union[ArchiveState, str]] = ..., message: _Optional[str] = ..., newest: _Optional[_Union[ArchivePoint, _Mapping]] = ..., newest_exact: _Optional[_Union[ArchivePoint, _Mapping]] = ..., role: _Optional[_Union[ArchiveRole, str]] = ..., source_cluster_id: _Optional[str] = ..., is_final: bool = ...) -> None: ...
+    recovery: ArchiveRecovery
+    def __init__(self, url: _Optional[str] = ..., state: _Optional[_Union[ArchiveState, str]] = ..., message: _Optional[str] = ..., newest: _Optional[_Union[ArchivePoint, _Mapping]] = ..., newest_exact: _Optional[_Union[ArchivePoint, _Mapping]] = ..., role: _Optional[_Union[ArchiveRole, str]] = ..., source_cluster_id: _Optional[str] = ..., is_final: bool = ..., recovery: _Optional[_Union[ArchiveRecovery, _Mapping]] = ...) -> None: ...
+
+class ArchiveRecovery(_message.Message):
+    __slots__ = ("point", "partitions", "recovered_partitions")
+    POINT_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    RECOVERED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    point: ArchivePoint
+    partitions: int
+    recovered_partitions: int
+    def __init__(self, point: _Optional[_Union[ArchivePoint, _Mapping]] = ..., partitions: _Optional[int] = ..., recovered_partitions: _Optional[int] = ...) -> None: ...
 
 class ArchivePoint(_message.Message):
     __slots__ = ("number", "time_ms")

@@ -78,7 +78,7 @@ pub const RESTART_ANNOTATION: &str = "weir.dev/restart";
     printcolumn(
         name = "Health",
         type_ = "string",
-        json_path = ".status.conditions[?(@.type==\"Healthy\")].reason",
+        json_path = ".status.conditions[?(@.type==\"Unhealthy\")].reason",
         priority = 1
     ),
     printcolumn(
@@ -464,7 +464,7 @@ pub struct StreamClusterStatus {
     /// replaced. `Degraded`: a partition lacks a leader or a replica. `UpgradeFinalized`: the
     /// brokers use everything that their version supports. `Secured`: all brokers require TLS,
     /// credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
-    /// `Healthy`: there are no `findings`; otherwise it has the reason of the first.
+    /// `Unhealthy`: there are `findings`, and it has the reason of the first.
     /// `Archiving`, only with `spec.archive`: the bucket has a recent, exact point.
     /// These exist only while they are true: `Reconciling`: the spec, including its archive, is not
     /// carried out yet. `Stalled`: that needs an administrator.

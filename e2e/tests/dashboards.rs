@@ -434,7 +434,7 @@ fn a_tile_names_the_findings_and_does_not_take_a_missing_operator_for_health() -
 {
     let series = [
         (r#"weir_cluster_brokers{namespace="a",weir_cluster="x"}"#, [3, 3]),
-        (r#"weir_operator_condition{resource_namespace="a",name="x",type="Healthy"}"#, [1, 1]),
+        (r#"weir_operator_condition{resource_namespace="a",name="x",type="Unhealthy"}"#, [1, 1]),
         (r#"weir_operator_findings{cluster="x",severity="critical",reason="DiskFull"}"#, [2, 2]),
     ];
     for (count, reason, value) in

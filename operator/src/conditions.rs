@@ -10,7 +10,7 @@ pub const KINDS: &[&str] = &[
     "Ready",
     "Progressing",
     "Degraded",
-    "Healthy",
+    "Unhealthy",
     "Reconciling",
     "Stalled",
     "Colocated",

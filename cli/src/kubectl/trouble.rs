@@ -159,7 +159,7 @@ fn conditions(cluster: &Value) -> Vec<Trouble> {
     for c in all {
         let (kind, reason) = (text(&c["type"]), text(&c["reason"]));
         let is_usual = match kind {
-            "Healthy" => true, // it repeats the first finding
+            "Unhealthy" => true, // it repeats the first finding
             "Progressing" => reason == "Settled",
             _ => (c["status"] == "True") == WANTED.contains(&kind),
         };

@@ -253,8 +253,11 @@ fn of_settings(survey: &Survey) -> Vec<Finding> {
 /// notes.
 fn of_archive(survey: &Survey) -> Option<Finding> {
     let archive = survey.metadata.archive.as_ref()?;
-    let age_ms = archive.newest_exact.map(|point| survey.taken_ms.saturating_sub(point.time_ms));
-    let has_lasted = age_ms.is_some_and(|ms| ms > ARCHIVE_LATE_MS);
+    // With a long interval, one or two inexact points take as long.
+    let has_lasted = archive.newest.zip(archive.newest_exact).is_some_and(|(newest, exact)| {
+        survey.taken_ms.saturating_sub(exact.time_ms) > ARCHIVE_LATE_MS
+            && !(1..3).contains(&newest.number.saturating_sub(exact.number))
+    });
 
     let (severity, reason) = match archive.state() {
         ArchiveState::Unspecified | ArchiveState::Current => return None,

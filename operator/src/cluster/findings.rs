@@ -10,13 +10,17 @@ use weir_crds::StreamClusterStatus;
 use weir_crds::cluster::findings::Finding as ShownFinding;
 use weir_findings::survey::Survey;
 use weir_findings::{Finding, Severity, Subject, of_cluster};
+use weir_proto::v1;
 
-const CONDITION: &str = "Healthy";
+/// Earlier versions of `kubectl weir status` take an unknown condition that is true for a fault.
+const CONDITION: &str = "Unhealthy";
 /// Limit of the findings in a status.
 const FINDINGS_MAX: usize = 20;
 /// Each write of the status reconciles the cluster and its resources again, so a finding whose
 /// figures change is written at this interval.
 const REFRESH_SECONDS: i64 = 60;
+/// This reason comes and goes with the load, so it stays for that interval.
+const FOLLOWS_TRAFFIC: &str = "PublishersSlowed";
 
 /// What the operator has seen of the brokers.
 #[derive(Clone, Copy)]
@@ -28,7 +32,7 @@ pub(super) enum Observation<'a> {
     Nothing,
 }
 
-/// Sets the findings and the condition `Healthy`, once all other conditions are set.
+/// Sets the findings and the condition `Unhealthy`, once all other conditions are set.
 pub(super) fn report(
     status: &mut StreamClusterStatus,
     before: &StreamClusterStatus,
@@ -40,8 +44,14 @@ pub(super) fn report(
         Observation::Silence(why) => vec![unreachable(why)],
         Observation::Nothing => Vec::new(),
     };
-    let troubles = found.into_iter().filter(|finding| finding.severity != Severity::Note);
-    let mut findings = Vec::from_iter(troubles.map(|finding| shown(finding, now)));
+    let is_trouble = |at: &Finding| at.severity != Severity::Note && at.reason != "NoGrant";
+    let mut findings =
+        Vec::from_iter(found.into_iter().filter(is_trouble).map(|at| shown(at, now)));
+
+    let lingers = |old: &&ShownFinding| old.reason == FOLLOWS_TRAFFIC && is_recent(old, now);
+    if findings.iter().all(|finding| finding.reason != FOLLOWS_TRAFFIC) {
+        findings.extend(before.findings.iter().filter(lingers).cloned());
+    }
 
     let is_new = |fault: &ShownFinding| findings.iter().all(|known| known.reason != fault.reason);
     let fault = of_spec(&status.conditions, now).filter(is_new);
@@ -73,6 +83,20 @@ fn survey(snapshot: &ClusterSnapshot, now: Timestamp) -> Survey {
             replica.in_sync |= snapshot.last_in_sync.contains_key(&(status.group, replica.broker));
         }
         survey.add(status);
+    }
+
+    // A busy leader may leave out a group once.
+    let unreported =
+        snapshot.last_in_sync.keys().filter(|at| !snapshot.statuses.contains_key(&at.0));
+    for &(group, broker) in unreported.filter(|_| survey.silent.is_empty()) {
+        let status = survey.partitions.entry(group).or_default();
+        status.group = group;
+        status.replicas.push(v1::ReplicaStatus {
+            broker,
+            in_sync: true,
+            voter: true,
+            ..Default::default()
+        });
     }
     survey
 }
@@ -115,11 +139,14 @@ fn of_spec(conditions: &[Condition], now: Timestamp) -> Option<ShownFinding> {
     })
 }
 
+fn is_recent(finding: &ShownFinding, now: Timestamp) -> bool {
+    (0..REFRESH_SECONDS).contains(&(now.as_second() - finding.measured_at.0.as_second()))
+}
+
 fn unless_recent(new: ShownFinding, before: &StreamClusterStatus) -> ShownFinding {
     let is_current = |old: &&ShownFinding| {
-        let age_seconds = new.measured_at.0.as_second() - old.measured_at.0.as_second();
         (&old.severity, &old.reason, &old.name) == (&new.severity, &new.reason, &new.name)
-            && (old.cause == new.cause || (0..REFRESH_SECONDS).contains(&age_seconds))
+            && (old.cause == new.cause || is_recent(old, new.measured_at.0))
     };
     let mut earlier = before.findings.iter().filter(is_current);
 
@@ -137,9 +164,9 @@ fn condition(
     let (value, reason, message) = match status.findings.first() {
         Some(ShownFinding { reason, kind, name, cause, remedy, .. }) => {
             let subject = format!("{kind} {name}");
-            ("False", reason.as_str(), format!("{}: {cause}; {remedy}", subject.trim_end()))
+            ("True", reason.as_str(), format!("{}: {cause}; {remedy}", subject.trim_end()))
         }
-        None if is_observed => ("True", "NoFindings", String::new()),
+        None if is_observed => ("False", "NoFindings", String::new()),
         None => ("Unknown", "NotObserved", "the operator does not ask the brokers".to_owned()),
     };
 
@@ -158,7 +185,6 @@ fn condition(
 mod tests {
     use super::*;
     use crate::conditions::{ConditionUpdate, merge};
-    use weir_proto::v1;
 
     fn healthy() -> ClusterSnapshot {
         let mut snapshot = ClusterSnapshot { answered: [1, 2, 3].into(), ..Default::default() };
@@ -192,7 +218,7 @@ mod tests {
     #[test]
     fn the_status_has_the_findings_of_the_command_line_and_reports_silent_brokers() {
         let mut snapshot = healthy();
-        assert_eq!(health(Observation::Brokers(&snapshot)), "True NoFindings");
+        assert_eq!(health(Observation::Brokers(&snapshot)), "False NoFindings");
 
         snapshot.answered.remove(&3);
         snapshot.answers.push(v1::DescribeResponse {
@@ -202,11 +228,11 @@ mod tests {
         });
         assert_eq!(
             health(Observation::Brokers(&snapshot)),
-            "False CommittedLogLost, critical CommittedLogLost, warning BrokerDown, \
+            "True CommittedLogLost, critical CommittedLogLost, warning BrokerDown, \
              warning MetadataUnderReplicated"
         );
 
-        assert_eq!(health(Observation::Silence("")), "False Unreachable, critical Unreachable");
+        assert_eq!(health(Observation::Silence("")), "True Unreachable, critical Unreachable");
         assert_eq!(health(Observation::Nothing), "Unknown NotObserved");
     }
 
@@ -214,10 +240,10 @@ mod tests {
     fn a_replica_that_is_behind_for_a_moment_is_no_finding() {
         let mut snapshot = healthy();
         snapshot.statuses.get_mut(&0).unwrap().replicas[2].in_sync = false;
-        assert!(health(Observation::Brokers(&snapshot)).starts_with("False"));
+        assert!(health(Observation::Brokers(&snapshot)).starts_with("True"));
 
         snapshot.last_in_sync.insert((0, 3), std::time::Instant::now());
-        assert_eq!(health(Observation::Brokers(&snapshot)), "True NoFindings");
+        assert_eq!(health(Observation::Brokers(&snapshot)), "False NoFindings");
     }
 
     #[test]

@@ -170,7 +170,8 @@ async fn only_conditions_of_health_change_while_the_brokers_cannot_be_observed()
     let paused = ["Ready Unknown Paused", "Degraded Unknown Paused", "Progressing False Paused"];
     assert_eq!(
         conditions(CLUSTER),
-        [&paused[..], &["VolumesRolledBack True OlderThanKnown"]].concat()
+        [&paused[..], &["VolumesRolledBack True OlderThanKnown", "Unhealthy Unknown NotObserved"]]
+            .concat()
     );
     // a topic whose cluster does not respond
     let known = json!([holds("Ready", "Serving"), holds("Degraded", "UnderReplicated")]);

@@ -81,9 +81,11 @@ pub(super) fn roll(
     let is_passed =
         |p: &PodSeen| has_excuse(p) && (p.current || p.terminating || !responds(seen, p));
     let passes_any = seen.pods.iter().any(is_passed);
-    let is_needed = |p: &PodSeen| {
-        passes_any && responds(seen, p) && check_give_up(names, seen, &p.name).is_err()
-    };
+    // An excused pod does not show whether the template works, and a stalled broker may return.
+    let is_doubtful = seen.pods.iter().any(|p| p.current && !p.ready);
+    let may_vote = |p: &PodSeen| responds(seen, p) || is_doubtful && runs(p);
+    let is_needed =
+        |p: &PodSeen| passes_any && may_vote(p) && check_give_up(names, seen, &p.name).is_err();
     let may_go = |p: &PodSeen| all_there && new_are_ready && is_broken(p) && !is_needed(p);
     // Without a majority, good pods are unready too, so the least promising one tries the template.
     // The newest pod may be the victim of an earlier one.

@@ -191,3 +191,13 @@ fn a_roll_lasts_until_its_last_pod_is_ready() {
         assert_eq!(model.progress(), Reason::Settled, "a later failure is no roll");
     }
 }
+
+#[test]
+fn a_stalled_pod_stays_while_the_successor_of_an_absent_one_cannot_start() {
+    let mut model = cluster(5);
+    let flawed = Step::Apply(Flaw::CannotStart);
+    for step in [Step::Stall(0), Step::Wait(2), flawed, Step::Stall(1), Step::Wait(10)] {
+        model.take(step);
+    }
+    assert_eq!(model.flaws[1], None);
+}

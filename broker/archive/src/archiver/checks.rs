@@ -3,18 +3,19 @@
 //! partition, and so does every leader after a sign that the bucket has lost objects. In between,
 //! the partitions take turns.
 
-use super::messages::{Obstacle, QuestionKind, ReplyKind};
+use super::holders::Search;
+use super::messages::{Obstacle, QuestionKind};
 use super::{Archiver, Event};
 use crate::format::{SEGMENTS, segment_key, segment_of};
 use crate::reader::Unreadable;
 use crate::{Archive, ArchiveError};
-use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use std::collections::BTreeMap;
 use weir_core::archive::eviction::Listed;
 use weir_core::archive::segments::{Segment, SegmentName};
-use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::ids::RaftGroupId;
 use weir_core::node::Node;
+use weir_core::node::tiering::Removal;
 
 /// Time between two searches for cuts while none is wanted.
 const SEARCH_MS: u64 = 500;
@@ -32,12 +33,21 @@ const SEGMENTS_PER_INTERVAL: u64 = 64;
 /// The sizes of the segments that the bucket has of one group.
 pub(super) type Sizes = BTreeMap<SegmentName, u64>;
 
+/// What brings lost records back, the worst case first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Remedy {
+    /// No disk has them. These arguments of a trim give them up.
+    Trim(String),
+    /// A replica that does not answer may have them.
+    StartBrokers,
+    /// They are being uploaded again.
+    Upload,
+}
+
 /// What the bucket lacks of a partition.
 struct Lack {
     error: ArchiveError,
-    /// Arguments of the trim that gives up the lost records which are on no disk here. Without such,
-    /// all are being uploaded again.
-    trim: Option<String>,
+    remedy: Remedy,
     /// Monotonic time of the next check.
     due_ms: u64,
 }
@@ -65,12 +75,18 @@ impl Checks {
     /// Why the archive is not current, whatever its newest point says.
     pub(super) fn obstacle(&self) -> Option<Obstacle> {
         let lacks = self.damaged.values().chain(self.missing.values());
-        let worst = lacks.min_by_key(|at| at.trim.is_none());
+        let worst = lacks.min_by_key(|at| &at.remedy);
         Some(match worst {
-            Some(Lack { error, trim: Some(trim), .. }) => Obstacle::Unsuitable(format!(
-                "{error}, and no running replica has all of these records; put the object back, or give \
+            Some(Lack { error, remedy: Remedy::Trim(trim), .. }) => Obstacle::Unsuitable(format!(
+                "{error}, and no replica has all of these records; put the object back, or give \
                  up those and all earlier ones with weir topic trim {trim}"
             )),
+            Some(Lack { error, remedy: Remedy::StartBrokers, .. }) => {
+                Obstacle::Unsuitable(format!(
+                    "{error}, and a replica that may have these records does not answer; put the object \
+                 back, or start and upgrade all brokers"
+                ))
+            }
             Some(Lack { error, .. }) => {
                 Obstacle::Other(format!("{error}; its records are being uploaded again"))
             }
@@ -131,24 +147,14 @@ impl Archive {
     }
 }
 
-/// Why records are read back.
-#[derive(Clone, Copy, PartialEq)]
-enum Purpose {
-    /// They leave all disks.
-    Cut,
-    /// They leave with one replica, or one replica gives them up.
-    Replica,
-}
-
 /// Records that leave the disks.
 impl Archiver {
     pub(super) async fn verify_removals(&self) {
         loop {
             let archive = self.shared.lock().seen_archive;
             let list = move |node: &mut Node| {
-                let cuts = node.wanted_cuts(archive).into_iter().map(|at| (at, Purpose::Cut));
-                let others = node.wanted_read_backs(archive).into_iter();
-                Vec::from_iter(cuts.chain(others.map(|at| (at, Purpose::Replica))))
+                let cuts = node.wanted_cuts(archive).into_iter().map(|at| (at, Removal::Cut));
+                Vec::from_iter(cuts.chain(node.wanted_read_backs(archive)))
             };
             let mut wanted = self.in_all_shards(list).await;
             {
@@ -159,7 +165,7 @@ impl Archiver {
                     .retain(|(at, _)| damaged.get(&at.group).is_none_or(|at| at.due_ms <= now_ms));
             }
 
-            let verify = |(listed, purpose)| self.verify_removal(archive, listed, purpose);
+            let verify = |(listed, removal)| self.verify_removal(archive, listed, removal);
             let steps = stream::iter(wanted).map(verify).buffer_unordered(GROUPS_MAX);
             let outcomes = steps.collect::<Vec<_>>().await;
             if let Some(error) = outcomes.iter().find_map(|outcome| outcome.clone().err()) {
@@ -175,14 +181,21 @@ impl Archiver {
     async fn verify_removal(
         &self,
         archive: u64,
-        listed: Listed,
-        purpose: Purpose,
+        mut listed: Listed,
+        removal: Removal,
     ) -> Result<bool, ArchiveError> {
         let group = listed.group;
+        let wanted = listed.offsets.clone();
+        if let Removal::Deletion { .. } = removal {
+            let at_stake = self.offsets_at_stake(group).await?;
+            listed.offsets = wanted.start.max(at_stake.start)..wanted.end.min(at_stake.end);
+        }
+
         let end = match self.read_back(&listed).await {
-            Ok(end) => end.min(listed.offsets.end),
+            Ok(end) if end >= listed.offsets.end => wanted.end,
+            Ok(end) => end,
             Err(unreadable) if unreadable.error.is_damage() => {
-                let lack = self.lack_of(&listed, unreadable, purpose).await?;
+                let lack = self.lack_of(&listed, unreadable, removal).await?;
                 self.shared.lock().checks.damaged.extend(lack.map(|lack| (group, lack)));
                 return Ok(false);
             }
@@ -190,16 +203,10 @@ impl Archiver {
         };
 
         self.shared.lock().checks.damaged.remove(&group);
-        let read = listed.offsets.start..end;
-        let take = move |node: &mut Node| match purpose {
-            Purpose::Cut => node.cut_verified(group, archive, end),
-            Purpose::Replica => {
-                node.read_back(group, &read);
-                !read.is_empty()
-            }
-        };
+        let read = wanted.start..end;
+        let take = move |node: &mut Node| node.allow_removal(group, archive, read, removal);
         let has_advanced = self.host.in_shard(self.host.shards().of(group), take).await?;
-        Ok(has_advanced && end < listed.offsets.end)
+        Ok(has_advanced && end < wanted.end)
     }
 
     /// Has the records of a damaged segment uploaded again. A follower asks its leader for that.
@@ -207,16 +214,16 @@ impl Archiver {
         &self,
         listed: &Listed,
         unreadable: Unreadable,
-        purpose: Purpose,
+        removal: Removal,
     ) -> Result<Option<Lack>, ArchiveError> {
         let (error, last) = (unreadable.error.clone(), unreadable.segment.extent.end - 1);
         let lack = self.replace_lost(listed, vec![unreadable]).await?;
-        if lack.is_some() || purpose == Purpose::Cut {
+        if lack.is_some() || removal == Removal::Cut {
             return Ok(lack);
         }
 
         self.tell_leaders([(listed.group, last)].into(), QuestionKind::Replace).await?;
-        Ok(Some(self.report_lack(error, None)))
+        Ok(Some(self.report_lack(error, Remedy::Upload)))
     }
 
     /// Returns the offset up to which the first segments were read.
@@ -341,51 +348,23 @@ impl Archiver {
         };
         let worst = self.host.in_shard(self.host.shards().of(group), replace).await?;
 
-        let Some((mut trim, error)) = worst else { return Ok(None) };
-        if trim.is_some() && self.hand_to_holder(group, &starts).await? {
-            trim = None;
-        }
-        Ok(Some(self.report_lack(error, trim)))
-    }
-
-    /// Passes the leadership to an older replica that has a lost segment's records, which begin at
-    /// one of these offsets, while this one lacks them. Returns false if there is none.
-    async fn hand_to_holder(
-        &self,
-        group: RaftGroupId,
-        starts: &[u64],
-    ) -> Result<bool, ArchiveError> {
-        let shard = self.host.shards().of(group);
-        let holders = self.host.in_shard(shard, move |node| node.holders(group)).await?;
-        let ask = async |broker: BrokerId| {
-            let reply = self.ask(broker, QuestionKind::LocalStart(group.0));
-            match self.host.within(ROUND_MS, reply).await {
-                Some(Ok(ReplyKind::Offset(start))) => Some((start, broker)),
-                _ => None,
-            }
+        let Some((trim, error)) = worst else { return Ok(None) };
+        let remedy = match trim {
+            None => Remedy::Upload,
+            Some(trim) => match self.hand_to_holder(group, &starts).await? {
+                Search::Found => Remedy::Upload,
+                Search::Unfinished => Remedy::StartBrokers,
+                Search::Failed => Remedy::Trim(trim),
+            },
         };
-        let oldest = join_all(holders.into_iter().map(ask)).await.into_iter().flatten().min();
-
-        let own = self.local_start(group).await.unwrap_or(0);
-        let helps = |(start, _): &(u64, _)| starts.iter().any(|at| (*start..own).contains(at));
-        let Some((_, holder)) = oldest.filter(helps) else { return Ok(false) };
-        self.host.in_shard(shard, move |node| node.transfer_leadership(group, holder)).await?;
-        Ok(true)
+        Ok(Some(self.report_lack(error, remedy)))
     }
 
-    pub(super) async fn local_start(&self, group: RaftGroupId) -> Option<u64> {
-        let read = move |node: &mut Node| {
-            let log = node.group(group)?.log();
-            log.oldest().map(|_| log.tail().local_start())
-        };
-        self.host.in_shard(self.host.shards().of(group), read).await.ok()?
-    }
-
-    fn report_lack(&self, error: ArchiveError, trim: Option<String>) -> Lack {
+    fn report_lack(&self, error: ArchiveError, remedy: Remedy) -> Lack {
         self.host.report(Event::Failed("find a segment", error.clone()));
 
-        let intervals = if trim.is_none() { 1 } else { LOST_INTERVALS };
+        let intervals = if matches!(remedy, Remedy::Trim(_)) { LOST_INTERVALS } else { 1 };
         let due_ms = self.host.now_ms() + ROUND_MS.max(intervals * self.settings.interval_ms);
-        Lack { error, trim, due_ms }
+        Lack { error, remedy, due_ms }
     }
 }

@@ -12,7 +12,7 @@ use weir_core::ids::RaftGroupId;
 pub(super) struct Question {
     #[prost(uint64, tag = "1")]
     pub(super) from: u64,
-    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub(super) kind: Option<QuestionKind>,
 }
 
@@ -38,6 +38,9 @@ pub(super) enum QuestionKind {
     /// Asks for the first offset that a replica of this group has on its disk.
     #[prost(uint64, tag = "9")]
     LocalStart(u64),
+    /// Tells a replica of this group that it is about to lead, in order to upload lost segments.
+    #[prost(uint64, tag = "10")]
+    Lead(u64),
 }
 
 #[derive(Clone, prost::Message)]

@@ -10,6 +10,7 @@
 //! | `sweep.rs` | the horizon, and the deletion of what only earlier points need |
 //! | `tiering.rs` | the relief of a disk that fills up, and the indexes that retention needs |
 //! | `checks.rs` | the proof that the bucket still has the segments of the partitions that are led here |
+//! | `holders.rs` | which replicas have records on their disks that the others lack |
 //! | `standby.rs`, `copying.rs` | a standby's copy of its source, and the fence of a promotion |
 //! | `takeover.rs`, `seeding.rs` | the first point of a promoted cluster, and the logs of its replicas |
 //! | `status.rs` | what the controller reports |
@@ -17,6 +18,7 @@
 
 mod checks;
 mod copying;
+mod holders;
 mod host;
 mod journals;
 mod messages;
@@ -168,6 +170,9 @@ impl Archiver {
             }
             QuestionKind::LocalStart(group) => {
                 return self.local_start(RaftGroupId(group)).await.map(ReplyKind::Offset);
+            }
+            QuestionKind::Lead(group) => {
+                return self.prepare_to_lead(RaftGroupId(group)).await.map(ReplyKind::Present);
             }
             QuestionKind::RollCall(call) => (call, Request::RollCall),
             QuestionKind::Pause(pause) => (pause.call, Request::Pause { ms: pause.ms }),

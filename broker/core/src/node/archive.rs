@@ -99,14 +99,6 @@ impl Node {
         is_needed.then(|| group.replace_damaged(listed, damaged))
     }
 
-    /// Lists the brokers of the replicas that could lead a group, also of leaving ones.
-    pub fn holders(&self, id: RaftGroupId) -> Vec<BrokerId> {
-        let voters = self.groups.get(&id).map_or(&[][..], |group| &group.conf().voters);
-        let assignment = self.meta.assignment(id).into_iter();
-        let replicas = assignment.flat_map(|group| group.replicas.iter().chain(&group.leaving));
-        replicas.filter(|at| voters.contains(&at.id)).map(|at| BrokerId(at.broker)).collect()
-    }
-
     /// Lists the partitions that are led here and have segments in `archive`, with their terms.
     pub fn archived_groups(&self, archive: u64) -> Vec<(RaftGroupId, u64)> {
         let has_segments = |group: &&Replica| {

@@ -207,7 +207,7 @@ impl Node {
         let samples = partitions.filter_map(|replica| {
             let first = self.first_copied_offset(replica.id());
             let copy_bytes = first.map(|offset| replica.bytes_from(offset));
-            let awaits_archive = replica.tiering.before_deletion.unread(self.now.mono_ms).is_some();
+            let awaits_archive = replica.awaited_offsets(self.now.mono_ms).is_some();
             let counters = sample(replica, self.meta.assignment(replica.id())?);
             Some(Sample { copy_bytes, awaits_archive, ..counters })
         });

@@ -195,9 +195,8 @@ impl Node {
     /// Begins to transfer the leadership of a group to the replica of another broker.
     pub fn transfer_leadership(&mut self, id: RaftGroupId, to: BrokerId) {
         self.wake(id); // only an awake group sends the request, and gives it up in time
-        let assignment = self.meta.assignment(id).into_iter();
-        let mut replicas = assignment.flat_map(|group| group.replicas.iter().chain(&group.leaving));
-        let replica = replicas.find(|replica| replica.broker == to.0);
+        let replicas = self.meta.assignment(id).map_or(&[][..], |assignment| &assignment.replicas);
+        let replica = replicas.iter().find(|replica| replica.broker == to.0);
         if let Some((group, replica)) = self.groups.get_mut(&id).zip(replica) {
             group.transfer(replica.id, TransferCause::Requested);
         }
@@ -267,7 +266,8 @@ impl Node {
         // on another broker must lead.
         let is_replaced =
             assignment.replica_on(self.broker).is_some_and(|r| r.id != group.replica().0);
-        let resigns = (self.resigning || lacks_space || holds_back || is_replaced) && {
+        let stays = group.replaces_lost_segments(self.now.mono_ms);
+        let resigns = (self.resigning || !stays && (lacks_space || holds_back || is_replaced)) && {
             // A replica that leaves the group would transfer leadership back at once.
             let leaving = assignment.leaving.iter().map(|r| r.id).filter(|_| !self.resigning);
             let full =
@@ -284,6 +284,7 @@ impl Node {
             && group.conf().voters.iter().chain(&group.conf().learners).all(is_known);
         let is_reached = !resigns
             && !self.resigning
+            && !stays
             && is_current
             && step_membership(group, &assignment, may_delete);
         if is_reached {
@@ -319,7 +320,7 @@ impl Node {
     /// Returns false while a leaving replica may have the last good copy of an entry. A replica
     /// that moves is deleted after a new one has received every entry. Without such a new one, or
     /// if it takes the place of the old one, the leader has to read its log first. In any case, it
-    /// first repairs the damage that it knows.
+    /// first repairs the damage that it knows, and reads back what only the archive would keep.
     fn may_delete_replicas(&mut self, id: RaftGroupId, assignment: &Assignment) -> bool {
         let group = self.groups.get(&id).filter(|_| !assignment.leaving.is_empty());
         let Some(group) = group else { return true };
@@ -331,7 +332,15 @@ impl Node {
         if is_uncopied {
             self.verify_log(id, assignment.epoch);
         }
-        self.may_leave_to_archive(id, assignment) && !self.repairs.worklists.contains_key(&id)
+        if self.repairs.worklists.contains_key(&id) {
+            return false;
+        }
+
+        // The archive is asked just before the deletion, because a copy may take hours.
+        let group = &self.groups[&id];
+        let succession = succession(group, assignment);
+        let step = succession.next_step(true, |id| group.caught_up(id));
+        !succession.deletes(&step) || self.may_leave_to_archive(id, assignment.epoch)
     }
 
     fn begin_quiescence(&mut self, id: RaftGroupId) {
@@ -636,7 +645,7 @@ fn balance(
     let broker = BrokerId(preferred.broker);
     let factor = group.hand_backs.factor(broker, now_ms).max(group.timeout_factor());
     let is_due = now_ms - group.leader_since_ms >= after_ms.saturating_mul(factor.into());
-    if is_due && group.caught_up(preferred.id) && !group.replaces_lost_segments() {
+    if is_due && group.caught_up(preferred.id) {
         group.leader_since_ms = 0;
         group.hand_backs.add(broker, now_ms);
         group.transfer(preferred.id, TransferCause::PreferredLeader);

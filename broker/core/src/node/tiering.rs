@@ -2,12 +2,37 @@
 
 use crate::archive::eviction::{Listed, Stretch, UPLOAD_BYTES_MIN};
 use crate::archive::segments::{LocalCut, Segment};
-use crate::ids::{BrokerId, RaftGroupId, SubscriptionId};
-use crate::machine::metadata::state::{Assignment, TopicSpec};
+use crate::effects::TransferCause;
+use crate::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
+use crate::machine::metadata::state::{Assignment, ReplicaRecord, TopicSpec};
 use crate::node::Node;
 use crate::replica::Replica;
-use crate::replica::tiering::Tiering;
 use std::ops::Range;
+
+/// Silence after which a broker's replicas no longer count as copies, in `Limits::absent_ticks`.
+const GIVEN_UP_ABSENCES: u64 = 10;
+
+/// Why records are to leave a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    /// They leave all disks.
+    Cut,
+    /// A replica is deleted for the assignment with this epoch.
+    Deletion { epoch: u64 },
+    /// A replica gives them up for a damaged entry.
+    Damage,
+}
+
+/// A replica that may have records which the others have left to the archive.
+#[derive(Clone, Copy, Debug)]
+pub struct Holder {
+    /// Its broker.
+    pub broker: BrokerId,
+    /// Its id.
+    pub replica: ReplicaId,
+    /// Whether it is to be deleted.
+    pub is_leaving: bool,
+}
 
 /// A subscription that begins at a time whose records may be cold. It gets its position in a
 /// partition only after [`Node::set_cold_start`].
@@ -56,7 +81,7 @@ impl Node {
 
     /// Lets the records before `offset` leave all disks. `archive` has just returned them intact.
     /// Returns true if a cut is proposed.
-    pub fn cut_verified(&mut self, id: RaftGroupId, archive: u64, offset: u64) -> bool {
+    fn cut_verified(&mut self, id: RaftGroupId, archive: u64, offset: u64) -> bool {
         let is_same = |(group, _): &(&Replica, _)| group.tiering.recorded.0 == archive;
         let Some((group, spec)) = self.tiered(id).filter(is_same) else { return false };
         let offset = offset.min(group.recorded_offset(spec));
@@ -154,45 +179,96 @@ impl Node {
     }
 }
 
-/// Records that leave with a replica.
+/// Records that only some replicas have.
 impl Node {
-    /// Returns false while a leaving replica may have the last copy of records that the new ones
-    /// have left to the archive. Without an archiver, nobody could prove otherwise.
-    pub(super) fn may_leave_to_archive(
-        &mut self,
-        id: RaftGroupId,
-        assignment: &Assignment,
-    ) -> bool {
-        let runs = |at| at == self.broker || self.has_recent_contact(at);
-        let has_copy = assignment.leaving.iter().any(|replica| runs(BrokerId(replica.broker)));
-        let is_needed = has_copy && self.is_archiving();
-        let Some(leader) = self.groups.get_mut(&id) else { return true };
+    /// Lists the voters of a group.
+    pub fn holders(&self, id: RaftGroupId) -> Vec<Holder> {
+        let Some((group, assignment)) = self.groups.get(&id).zip(self.meta.assignment(id)) else {
+            return Vec::new();
+        };
 
-        let Range { start, mut end } = leader.uncopied_offsets();
-        if !is_needed {
-            end = start;
-        } else if assignment.replicas.iter().any(|replica| replica.id == leader.replica().0) {
-            end = end.min(leader.log().tail().local_start());
-        }
-        leader.tiering.before_deletion.ask(start..end, self.now.mono_ms)
+        let staying = assignment.replicas.iter().map(|replica| (replica, false));
+        let all = staying.chain(assignment.leaving.iter().map(|replica| (replica, true)));
+        let voters = all.filter(|(replica, _)| group.conf().voters.contains(&replica.id));
+        let holder = |(replica, is_leaving): (&ReplicaRecord, bool)| Holder {
+            broker: BrokerId(replica.broker),
+            replica: ReplicaId(replica.id),
+            is_leaving,
+        };
+        voters.map(holder).filter(|holder| !self.is_given_up(holder.broker)).collect()
     }
 
-    /// Lists the records for whose segments in `archive` replicas here wait.
-    pub fn wanted_read_backs(&self, archive: u64) -> Vec<Listed> {
+    /// A group must regain its replicas without the bucket, so it does not wait for such a broker's.
+    fn is_given_up(&self, broker: BrokerId) -> bool {
+        let silence = self.liveness.silence(broker, self.ticks);
+        self.meta.is_lost(broker.0)
+            || broker != self.broker && silence >= GIVEN_UP_ABSENCES * self.limits.absent_ticks
+    }
+
+    /// Returns false while a leaving replica may have the last copy of records that the new ones
+    /// have left to the archive. Without an archiver, nobody could prove otherwise.
+    pub(super) fn may_leave_to_archive(&mut self, id: RaftGroupId, epoch: u64) -> bool {
+        let is_needed = self.is_archiving() && self.holders(id).iter().any(|at| at.is_leaving);
+        let Some(leader) = self.groups.get_mut(&id).filter(|_| is_needed) else { return true };
+
+        // A leader is never deleted.
+        let Range { start, end } = leader.uncopied_offsets();
+        let end = end.min(leader.log().tail().local_start());
+        leader.tiering.before_deletion.in_epoch(epoch).ask(start..end, self.now.mono_ms)
+    }
+
+    /// Lists the records for which replicas here wait, with their segments in `archive`.
+    pub fn wanted_read_backs(&self, archive: u64) -> Vec<(Listed, Removal)> {
         let wanted = |group: &Replica| {
-            let Tiering { before_abandoning, before_deletion, .. } = &group.tiering;
             let now_ms = self.now.mono_ms;
-            let unread = before_abandoning.unread(now_ms).or(before_deletion.unread(now_ms))?;
-            group.listed(archive, unread)
+            let abandoned = group.tiering.before_abandoning.unread(now_ms);
+            let removal = match abandoned {
+                Some(_) => Removal::Damage,
+                None => Removal::Deletion { epoch: group.tiering.before_deletion.epoch },
+            };
+            let offsets = abandoned.or_else(|| group.awaited_offsets(now_ms))?;
+
+            let unlisted =
+                Listed { group: group.id(), offsets: offsets.clone(), segments: Vec::new() };
+            Some((group.listed(archive, offsets).unwrap_or(unlisted), removal))
         };
         self.groups.values().filter_map(wanted).collect()
     }
 
-    /// Takes records that the archive has just returned intact.
-    pub fn read_back(&mut self, id: RaftGroupId, offsets: &Range<u64>) {
+    /// Lets records go: `archive` has just returned them intact, or a deletion does not take their
+    /// last copy. Returns true if that is progress.
+    pub fn allow_removal(
+        &mut self,
+        id: RaftGroupId,
+        archive: u64,
+        offsets: Range<u64>,
+        removal: Removal,
+    ) -> bool {
+        let Some(Replica { tiering, .. }) = self.groups.get_mut(&id) else { return false };
+        match removal {
+            Removal::Cut => return self.cut_verified(id, archive, offsets.end),
+            Removal::Damage => tiering.before_abandoning.advance(&offsets),
+            Removal::Deletion { epoch } if epoch == tiering.before_deletion.epoch => {
+                tiering.before_deletion.advance(&offsets);
+            }
+            Removal::Deletion { .. } => return false,
+        }
+        !offsets.is_empty()
+    }
+
+    /// Prepares the replica here to lead the next term for at least `ms`, and until it has uploaded
+    /// the segments that it finds lost by then.
+    pub fn expect_lost_segments(&mut self, id: RaftGroupId, ms: u64) {
         if let Some(group) = self.groups.get_mut(&id) {
-            group.tiering.before_abandoning.advance(offsets);
-            group.tiering.before_deletion.advance(offsets);
+            group.tiering.called = (group.term() + 1, self.now.mono_ms + ms);
+        }
+    }
+
+    /// Passes the leadership to such a replica.
+    pub fn hand_to_holder(&mut self, id: RaftGroupId, holder: ReplicaId) {
+        self.wake(id);
+        if let Some(group) = self.groups.get_mut(&id).filter(|group| group.serves()) {
+            group.transfer(holder.0, TransferCause::Requested);
         }
     }
 }

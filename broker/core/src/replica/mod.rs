@@ -51,7 +51,7 @@ mod rewrite;
 mod seed;
 pub(crate) mod succession;
 pub mod tail;
-pub(crate) mod tiering;
+mod tiering;
 pub(crate) mod timers;
 mod transfer;
 

@@ -29,9 +29,10 @@ impl Replica {
         self.current_rewrite().is_some_and(|rewrite| !rewrite.offsets.is_empty())
     }
 
-    /// Returns true while this leader uploads records again that newer replicas may lack.
-    pub(crate) fn replaces_lost_segments(&self) -> bool {
-        self.has_cold_records() && (self.is_rewriting() || self.archive.patch.is_some())
+    /// Returns true while this replica leads in order to upload lost records that the others lack.
+    pub(crate) fn replaces_lost_segments(&self, now_ms: u64) -> bool {
+        let (term, until_ms) = self.tiering.called;
+        term == self.term() && (now_ms < until_ms || self.is_rewriting())
     }
 
     fn current_rewrite(&self) -> Option<&Rewrite> {
@@ -57,6 +58,7 @@ impl Replica {
     pub(crate) fn replace_damaged(&mut self, listed: &Segment, damaged: &Segment) -> Range<u64> {
         let Extent { start, end, .. } = damaged.extent;
         self.tiering.trusted_until_ms = 0;
+        self.tiering.before_deletion.withdraw(&(start..end));
         if self
             .first_local_bound()
             .is_some_and(|bound| bound <= start.max(self.machine().start_offset()))

@@ -3,7 +3,7 @@
 
 use super::membership::{Step, next_step};
 use crate::machine::metadata::state::{Assignment, ReplicaRecord};
-use raft::eraftpb::ConfState;
+use raft::eraftpb::{ConfChangeType, ConfState};
 
 /// A group as its leader sees it.
 pub(crate) struct Succession<'a> {
@@ -45,6 +45,16 @@ impl Succession<'_> {
             Step::Settled if !stand_ins.is_empty() => Step::Wait,
             step => step,
         }
+    }
+
+    /// Returns true if a step ends with the deletion of a replica.
+    pub(crate) fn deletes(&self, step: &Step) -> bool {
+        let Step::Change(change) = step else { return false };
+        change.get_changes().iter().any(|single| {
+            let added = self.assignment.replicas.iter().find(|new| new.id == single.node_id);
+            single.get_change_type() == ConfChangeType::RemoveNode
+                || added.is_some_and(|new| self.predecessors(new).next().is_some())
+        })
     }
 
     /// The replicas that the first message to `new` would delete.

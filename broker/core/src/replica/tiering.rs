@@ -30,6 +30,9 @@ pub(crate) struct Tiering {
     pub(crate) before_abandoning: ReadBack,
     /// At a leader, the records that only a leaving replica may have.
     pub(crate) before_deletion: ReadBack,
+    /// A term for which this replica was called to upload lost segments, and the monotonic time by
+    /// which it has found them.
+    pub(crate) called: (u64, u64),
 }
 
 /// The start of the log, and its cold part.
@@ -185,6 +188,11 @@ impl Replica {
     pub(crate) fn uncopied_offsets(&self) -> Range<u64> {
         let LocalCut { removed_offset, cold_offset } = self.known_cut();
         removed_offset.max(self.machine().start_offset())..cold_offset
+    }
+
+    /// The records that this leader needs read back before it deletes a replica.
+    pub(crate) fn awaited_offsets(&self, now_ms: u64) -> Option<Range<u64>> {
+        self.tiering.before_deletion.unread(now_ms).filter(|_| self.is_leader())
     }
 
     /// Lets the log begin behind a damaged entry once the archive has returned the records before

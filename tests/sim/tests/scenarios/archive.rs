@@ -324,7 +324,9 @@ fn the_last_replica_with_old_records_leaves_only_once_the_bucket_has_returned_th
 
     let to = world.brokers().into_iter().find(|at| world.replica(*at).is_none()).unwrap();
     world.request_move(world.group(), ManualMove::Replica { from, to }).unwrap();
-    world.run(20_000, Faults::None);
+    world.run(10_000, Faults::None);
+    world.stop(from, 5_000);
+    world.run(15_000, Faults::None);
     assert!(world.replica(from).is_some());
     let obstacles = world.balance_status().unwrap().moves.into_iter().map(|change| change.obstacle);
     assert!(Vec::from_iter(obstacles).contains(&Some(MoveObstacle::ArchiveUnread)));
@@ -332,6 +334,22 @@ fn the_last_replica_with_old_records_leaves_only_once_the_bucket_has_returned_th
     world.heal_bucket();
     finish(&mut world);
     assert!(world.replica(from).is_none() && world.first_segment_key() != lost);
+}
+
+#[test]
+fn a_replica_without_a_last_copy_moves_while_the_bucket_is_away() {
+    let (mut world, old) = with_one_old_replica();
+    world.cut_bucket(FOREVER_MS);
+    let (holders, others): (Vec<_>, Vec<_>) =
+        world.brokers().into_iter().partition(|at| world.replica(*at).is_some());
+    let newer = Vec::from_iter(holders.into_iter().filter(|at| *at != old));
+    world.request_move(world.group(), ManualMove::Leader { to: newer[0] }).unwrap();
+    world.run(12_000, Faults::None);
+
+    let change = ManualMove::Replica { from: newer[1], to: others[0] };
+    world.request_move(world.group(), change).unwrap();
+    world.run(10_000, Faults::None);
+    assert_eq!(world.replica(newer[1]), None);
 }
 
 #[test]

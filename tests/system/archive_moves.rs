@@ -5,9 +5,10 @@ use crate::cluster::*;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 use tempfile::TempDir;
 use weir_client::Client;
-use weir_harness::Cluster;
+use weir_harness::{Cluster, eventually};
 use weir_proto::v1::ArchiveState;
 
 /// A broker whose settings name the archive `first`, where the records of `t` are cold.
@@ -82,6 +83,37 @@ async fn only_a_complete_copy_replaces_an_archive_with_cold_records() {
     points_continue(&at.client, 1).await;
     fs::remove_dir_all(first).unwrap();
     assert_eq!(read_numbers(&at.client, "t", 1).await, at.published);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_the_archive_does_not_end_the_wait_of_a_replica_with_the_last_copy() {
+    let (folder, bucket) = (tempfile::tempdir().unwrap(), Bucket::create());
+    let settings = folder.path().join("settings.yaml");
+    fs::write(&settings, format!("archive: {{url: '{}', interval: 3s}}", bucket.url())).unwrap();
+    let (cluster, client) = launch(small(2).arg("--settings").arg(&settings));
+    make_topic(&client, "t", 1, 1).await;
+    let published = publish_numbers(&client, "t", 0, 0..40).await;
+    points_continue(&client, 3).await;
+
+    let (_, from) = leader(&client, "t").await;
+    let to = if from == "weir-0" { "weir-1" } else { "weir-0" };
+    let moves = || good(&cluster, &["cluster", "moves"], "");
+    bucket.disconnect();
+    let request = ["cluster", "move-replica", "t", "--partition", "0", "--from", &from, "--to", to];
+    good(&cluster, &request, "");
+    eventually("the move waits", async || moves().contains("has not returned")).await;
+
+    fs::write(&settings, "{}").unwrap();
+    metadata_shows(&client, "it has no archive", |known| known.metadata.archive.is_none()).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(moves().contains("has not returned"), "{}", moves());
+
+    bucket.connect();
+    metadata_shows(&client, "it has moved", |known| {
+        known.topic("t").unwrap().partitions[0].settled
+    })
+    .await;
+    assert_eq!(read_numbers(&client, "t", 1).await, published);
 }
 
 #[tokio::test(flavor = "multi_thread")]

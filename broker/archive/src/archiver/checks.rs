@@ -191,6 +191,10 @@ impl Archiver {
             listed.offsets = wanted.start.max(at_stake.start)..wanted.end.min(at_stake.end);
         }
 
+        if self.is_retired && !listed.offsets.is_empty() {
+            self.check_claim().await?;
+        }
+
         let end = match self.read_back(&listed).await {
             Ok(end) if end >= listed.offsets.end => wanted.end,
             Ok(end) => end,
@@ -217,6 +221,10 @@ impl Archiver {
         removal: Removal,
     ) -> Result<Option<Lack>, ArchiveError> {
         let (error, last) = (unreadable.error.clone(), unreadable.segment.extent.end - 1);
+        if self.is_retired {
+            return Ok(Some(self.report_lack(error, Remedy::Upload)));
+        }
+
         let lack = self.replace_lost(listed, vec![unreadable]).await?;
         if lack.is_some() || removal == Removal::Cut {
             return Ok(lack);

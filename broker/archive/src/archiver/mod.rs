@@ -53,6 +53,9 @@ use weir_core::node::Node;
 /// Limit of the journals that stay in memory while many groups are read.
 const JOURNAL_CACHE_BYTES: u64 = 32 << 20;
 
+const NO_ARCHIVE: &str =
+    "the broker has no archive in its settings; give all brokers the same section";
+
 /// What an archiver does.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -103,13 +106,23 @@ pub struct Archiver {
     settings: Settings,
     standby: Option<Standby>,
     is_demoted: bool,
+    /// Whether the archive was removed from the settings, and only has cold records.
+    is_retired: bool,
     shared: Mutex<Shared>,
 }
 
 impl Archiver {
     /// Makes no request.
     pub fn new(host: Arc<dyn Host>, archive: Archive, settings: Settings) -> Self {
-        Self { host, archive, settings, standby: None, is_demoted: false, shared: Mutex::default() }
+        Self {
+            host,
+            archive,
+            settings,
+            standby: None,
+            is_demoted: false,
+            is_retired: false,
+            shared: Mutex::default(),
+        }
     }
 
     /// Makes the cluster a standby while it is unused, and lets it stop for a successor.
@@ -117,9 +130,18 @@ impl Archiver {
         Self { standby, is_demoted, ..self }
     }
 
+    /// Lets the archiver write nothing. It only reads back the records that would leave with a replica.
+    pub fn retired(self) -> Self {
+        Self { is_retired: true, ..self }
+    }
+
     /// Works until it is dropped. Without a successor, the caller then ends the archiving of all
     /// shards with [`Node::set_archiving`](weir_core::node::Node::set_archiving).
     pub async fn run(&self) {
+        if self.is_retired {
+            return self.verify_removals().await;
+        }
+
         let (limits, is_standby) = (self.settings.limits, self.standby.is_some());
         for shard in 0..self.host.shards().count() {
             let configure = move |node: &mut Node| {
@@ -148,6 +170,9 @@ impl Archiver {
     pub async fn answer(&self, question: Bytes) -> Result<Bytes, String> {
         let Question { from, kind } = Question::decode(question).map_err(|e| e.to_string())?;
         let kind = kind.ok_or("the question about the archive is of a newer version")?;
+        if self.is_retired && !matches!(kind, QuestionKind::LocalStart(_)) {
+            return Err(NO_ARCHIVE.to_owned());
+        }
         Ok(Reply { kind: self.reply(BrokerId(from), kind).await }.encode_to_vec().into())
     }
 

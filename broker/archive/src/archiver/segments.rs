@@ -234,14 +234,17 @@ impl Archiver {
     /// Reads the root until it is the one that the cluster has claimed, so that uploads can begin.
     pub(super) async fn follow_claim(&self) {
         loop {
-            let claim = self.host.in_shard(FIRST_SHARD, |node| node.metadata().archive().cloned());
-            if let Ok(Some(claim)) = claim.await
-                && claim.url == self.settings.url
-            {
-                // The next order of the controller reports a failure.
-                let _ = self.check_archive(claim.archive).await;
-            }
+            // The next order of the controller reports a failure.
+            let _ = self.check_claim().await;
             self.host.sleep(RETRY_MS).await;
+        }
+    }
+
+    pub(super) async fn check_claim(&self) -> Result<(), ArchiveError> {
+        let claim = self.host.in_shard(FIRST_SHARD, |node| node.metadata().archive().cloned());
+        match claim.await?.filter(|claim| claim.url == self.settings.url) {
+            Some(claim) => self.check_archive(claim.archive).await,
+            None => Ok(()),
         }
     }
 

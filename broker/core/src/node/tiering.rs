@@ -97,7 +97,13 @@ impl Node {
     }
 
     /// Lets a replica that is about to join begin with the newest checkpoint that a recent point covers.
+    /// Without an archive, it gets all that the leader has.
     pub(super) fn shorten_copy(&mut self, id: RaftGroupId, assignment: &Assignment) {
+        let is_archiving = self.is_archiving();
+        if let Some(leader) = self.groups.get_mut(&id) {
+            leader.raft.mut_store().sends_whole_log = !is_archiving;
+        }
+
         let Some((group, _)) = self.tiered(id) else { return };
         let members = group.raft.raft.prs();
         let has_all = assignment.replicas.iter().all(|replica| members.get(replica.id).is_some());
@@ -206,9 +212,9 @@ impl Node {
     }
 
     /// Returns false while a leaving replica may have the last copy of records that the new ones
-    /// have left to the archive. Without an archiver, nobody could prove otherwise.
+    /// have left to the archive.
     pub(super) fn may_leave_to_archive(&mut self, id: RaftGroupId, epoch: u64) -> bool {
-        let is_needed = self.is_archiving() && self.holders(id).iter().any(|at| at.is_leaving);
+        let is_needed = self.holders(id).iter().any(|at| at.is_leaving);
         let Some(leader) = self.groups.get_mut(&id).filter(|_| is_needed) else { return true };
 
         // A leader is never deleted.

@@ -101,6 +101,8 @@ pub struct GroupLog {
     fetching: RefCell<Fetching>,
     /// A failed read, until [`Self::take_failed`].
     failed: RefCell<Option<StoreError>>,
+    /// Whether a new replica also gets the records that it could leave to the archive.
+    pub(crate) sends_whole_log: bool,
 }
 
 impl GroupLog {
@@ -136,6 +138,7 @@ impl GroupLog {
             last_index: last_index.max(newest.map_or(0, |c| c.index)),
             fetching: RefCell::default(),
             failed: RefCell::default(),
+            sends_whole_log: false,
         }
     }
 
@@ -322,7 +325,7 @@ impl GroupLog {
 
     /// The newest checkpoint whose earlier records are left to the archive, if it can be read.
     fn covered_checkpoint(&self) -> Option<Checkpoint> {
-        let cold_offset = self.tail.segments()?.cold_offset();
+        let cold_offset = self.tail.segments().filter(|_| !self.sends_whole_log)?.cold_offset();
         let later = self.checkpoints.iter().skip(1).rev();
         let mut covered =
             later.filter(|c| (self.tail.start_offset() + 1..=cold_offset).contains(&c.next_offset));

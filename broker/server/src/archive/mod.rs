@@ -16,6 +16,7 @@ use weir_archive::Archiver;
 use weir_archive::archiver::{Promotion, Role, Settings, Standby, State};
 use weir_archive::format::PointMark;
 use weir_core::archive::ArchiveLimits;
+use weir_core::machine::metadata::index::Metadata;
 use weir_core::shards::FIRST_SHARD;
 use weir_engine::runtime::archive::ArchiveHook;
 use weir_engine::runtime::clock;
@@ -28,6 +29,8 @@ use weir_settings_file::{self as settings, Archive};
 const SMALL_VARIABLE: &str = "WEIR_TEST_SMALL_ARCHIVE";
 /// Time between two checks whether the state has changed.
 const STATE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which a damaged segment of a removed archive is read again.
+const RETIRED_RETRY_MS: u64 = 60_000;
 
 struct Hook {
     archiver: Arc<Archiver>,
@@ -107,7 +110,10 @@ async fn follow_settings(engine: &Engine, mut settings: watch::Receiver<Arc<sett
             if std::mem::take(&mut is_archiving) {
                 stop(engine);
             }
-            changed.await;
+            tokio::select! {
+                () = changed => {}
+                () = guard_cold_records(engine) => return,
+            }
         }
     }
 }
@@ -136,6 +142,28 @@ async fn run(engine: &Engine, archive: &Archive, standby: Option<&settings::Stan
     engine.archive.set(&hook);
 
     tokio::join!(archiver.run(), log_states(engine));
+}
+
+/// A cluster that has had an archive still asks it before a replica with old records is deleted.
+async fn guard_cold_records(engine: &Engine) {
+    let mut metadata = engine.view.metadata.subscribe();
+    let url_in = |meta: watch::Ref<'_, Arc<Metadata>>| Some(meta.archive()?.url.clone());
+    let claimed = metadata.wait_for(|meta| meta.archive().is_some()).await.ok().and_then(url_in);
+    let Some(url) = claimed else { return std::future::pending().await };
+
+    let archive = bucket::open_lazily(&url, Credentials::Own, engine.metrics.clone());
+    let settings = Settings {
+        url: url.clone(),
+        interval_ms: RETIRED_RETRY_MS,
+        history_ms: 0,
+        limits: limits(),
+        points: Default::default(),
+    };
+    let host = Arc::new(EngineHost(engine.clone()));
+    let archiver = Arc::new(Archiver::new(host, archive, settings).retired());
+    let hook: Arc<dyn ArchiveHook> = Arc::new(Hook { archiver: archiver.clone(), url });
+    engine.archive.set(&hook);
+    archiver.run().await;
 }
 
 fn standby_of(engine: &Engine, own: &Archive, standby: &settings::Standby) -> Standby {

@@ -418,6 +418,22 @@ async fn neither_an_undone_demotion_nor_a_rehearsal_stops_the_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_rehearsal_in_the_bucket_of_another_cluster_is_refused() {
+    let [east, west] = [(); 2].map(|()| Bucket::create());
+    let primary = Site::primary(1, &east).await;
+    let standby = Site::standby(1, &west, &primary).await;
+    standby.catches_up_with(&primary).await;
+    primary.demote().await;
+    status_shows(&standby.client, "it has the final point", |status| status.is_final).await;
+
+    for (bucket, source) in [(&east, &standby), (&west, &primary)] {
+        let sections = json!({"standby": {"source": {"url": source.url}, "promote": "latest"}});
+        let rehearsal = Site::start(1, bucket, sections).await;
+        rehearsal.refuses_promotion("give a rehearsal an empty url").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rehearsal_calls_no_push_endpoint_until_it_is_kept() {
     let buckets = [Bucket::create(), Bucket::create()];
     let source = Site::primary(1, &buckets[0]).await;

@@ -33,6 +33,14 @@ pub(super) struct Copied {
     sizes: Option<BTreeMap<RaftGroupId, Sizes>>,
 }
 
+impl Copied {
+    fn in_turn(&self, turn: u32) -> Option<(u64, SegmentName)> {
+        let count: usize = self.names.values().map(BTreeSet::len).sum();
+        let mut all = self.names.iter().flat_map(|(id, names)| names.iter().map(|at| (*id, *at)));
+        all.nth((turn as usize).checked_rem(count)?)
+    }
+}
+
 /// Names the segments of the groups.
 type Named = BTreeMap<u64, NamedSegments>;
 
@@ -63,6 +71,16 @@ impl Archiver {
         copied.point = point.number;
         let object = ObjectWriter::of(point_key(point.number), point);
         self.upload(ObjectKind::Point, object).await
+    }
+
+    /// Looks for one of the copied segments, in turn.
+    pub(super) async fn lacks_copy(
+        &self,
+        copied: &Copied,
+        turn: u32,
+    ) -> Result<bool, ArchiveError> {
+        let Some((group, name)) = copied.in_turn(turn) else { return Ok(false) };
+        Ok(!self.archive.has(&segment_key(RaftGroupId(group), name)).await?)
     }
 
     /// Copies again what the own bucket has lost of a point.

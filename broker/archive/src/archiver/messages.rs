@@ -128,14 +128,17 @@ pub(super) enum ReplyKind {
     Offset(u64),
 }
 
-/// A partition with cold records.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+/// A partition with cold records, and all such partitions of a broker.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct ColdGroup {
     /// Id of the archive that has them; 0 if there is no such partition.
     #[prost(fixed64, tag = "1")]
     pub(super) archive: u64,
     #[prost(uint64, tag = "2")]
     pub(super) group: u64,
+    /// By group, whether the replica here has all records. Empty from version 0.3.0.
+    #[prost(btree_map = "uint64, bool", tag = "3")]
+    pub(super) is_whole: BTreeMap<u64, bool>,
 }
 
 /// The groups whose pieces are in the bucket, and what has kept others out.

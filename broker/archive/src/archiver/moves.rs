@@ -16,9 +16,17 @@ const ANSWER_MS: u64 = 2_000;
 /// Limit of the groups that are read at one time.
 const GROUPS_MAX: usize = 8;
 
+/// A partition with cold records.
+struct ColdRecords {
+    archive: u64,
+    group: u64,
+    /// Whether each such partition has a replica with all its records.
+    is_on_disks: bool,
+}
+
 impl Archiver {
     /// Refuses to leave an archive that has the only copy of a record, or a final point. Returns its
-    /// id if only its root is missing.
+    /// id if only its root is missing, or if it can be uploaded again from the disks.
     pub(super) async fn needed_archive(
         &self,
         meta: &MetadataState,
@@ -37,6 +45,10 @@ impl Archiver {
         }
 
         let Some(cold) = self.cold_group(meta, found_id).await? else { return Ok(None) };
+        if found.is_none() && cold.is_on_disks {
+            return Ok(Some(cold.archive));
+        }
+
         let claim = meta.claim_to(cold.archive).unwrap_or(left);
         if found.is_none() && claim.url == self.settings.url {
             let newest = self.find_newest(&self.archive, &Newest::default()).await?;
@@ -69,26 +81,39 @@ impl Archiver {
         &self,
         meta: &MetadataState,
         except: u64,
-    ) -> Result<Option<ColdGroup>, ArchiveError> {
+    ) -> Result<Option<ColdRecords>, ArchiveError> {
         let ask = async |broker: u64| {
             let reply = self.ask(BrokerId(broker), QuestionKind::FindCold(except));
             (broker, self.host.within(ANSWER_MS, reply).await)
         };
 
-        let mut answered = BTreeSet::new();
+        let (mut answered, mut whole, mut cold) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for (broker, reply) in join_all(meta.running_brokers().map(|at| ask(at.id))).await {
-            let Some(Ok(ReplyKind::Cold(cold))) = reply else { continue };
-            if cold.archive != 0 {
-                return Ok(Some(cold));
+            let Some(Ok(ReplyKind::Cold(ColdGroup { archive, group, is_whole }))) = reply else {
+                continue;
+            };
+            if archive != 0 && is_whole.is_empty() {
+                return Ok(Some(ColdRecords { archive, group, is_on_disks: false }));
             }
+
             answered.insert(broker);
+            whole.extend(is_whole.iter().filter(|(_, is_whole)| **is_whole).map(|(id, _)| *id));
+            cold.extend(is_whole.into_keys().map(|group| (archive, group)));
+        }
+        if let Some(&(archive, group)) = cold.iter().find(|(_, group)| !whole.contains(group)) {
+            return Ok(Some(ColdRecords { archive, group, is_on_disks: false }));
         }
 
         let has_majority = |Assignment { replicas, .. }: &Assignment| {
             replicas.iter().filter(|at| answered.contains(&at.broker)).count() > replicas.len() / 2
         };
         if meta.groups.values().filter(|group| !group.is_volatile).all(has_majority) {
-            return Ok(None);
+            let first = cold.first().copied();
+            return Ok(first.map(|(archive, group)| ColdRecords {
+                archive,
+                group,
+                is_on_disks: true,
+            }));
         }
         let text = "the earlier archive may have the only copy of records; waiting for the brokers \
                     that are down, or do not have this url yet";
@@ -97,25 +122,32 @@ impl Archiver {
 
     /// Looks for such a group among the replicas here.
     pub(super) async fn find_cold(&self, except: u64) -> Option<ColdGroup> {
+        let mut cold = ColdGroup::default();
         for shard in 0..self.host.shards().count() {
-            let found = self.host.in_shard(shard, move |node| node.cold_group(except));
-            if let Some((RaftGroupId(group), archive)) = found.await.ok()? {
-                return Some(ColdGroup { archive, group });
+            let found = self.host.in_shard(shard, move |node| node.cold_groups(except));
+            for (RaftGroupId(group), archive, is_whole) in found.await.ok()? {
+                (cold.archive, cold.group) = (archive, group);
+                cold.is_whole.insert(group, is_whole);
             }
         }
-        Some(ColdGroup::default())
+        Some(cold)
     }
 
     /// Refuses a copy of the cluster's archive that is outdated or incomplete. The partitions list
     /// its segments, and would leave their records to them.
     pub(super) async fn check_copy(
         &self,
+        meta: &MetadataState,
         claim: Option<&ArchiveClaim>,
         newest: &Newest,
     ) -> Result<(), ArchiveError> {
         let Some(claim) = claim.filter(|claim| claim.url != self.settings.url) else {
             return Ok(());
         };
+
+        if newest.number == 0 && self.cold_group(meta, 0).await?.is_some_and(|at| at.is_on_disks) {
+            return Ok(());
+        }
 
         // The last claim may have no point.
         let lack = match &newest.point {

@@ -82,6 +82,21 @@ impl Archive {
 }
 
 impl Archiver {
+    /// A replaced cluster stays so, whatever becomes of its bucket. Only another URL lets it serve again.
+    pub(super) async fn check_not_replaced(
+        &self,
+        meta: &MetadataState,
+    ) -> Result<(), ArchiveError> {
+        if !meta.archive().is_some_and(|claim| claim.is_replaced && claim.url == self.settings.url)
+        {
+            return Ok(());
+        }
+
+        let newest = self.find_newest(&self.archive, &Newest::default()).await?;
+        let successor = newest.successor(meta).unwrap_or("that was promoted");
+        Err(ArchiveError::Replaced(successor.to_owned()))
+    }
+
     /// Returns the id of the archive. It creates one in a folder that has none.
     pub(super) async fn own_archive(&self, meta: &MetadataState) -> Result<u64, ArchiveError> {
         let found = self.archive.root().await?;

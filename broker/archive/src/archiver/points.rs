@@ -206,11 +206,12 @@ impl Archiver {
             return Err(ArchiveError::Interrupted(text));
         }
 
+        self.check_not_replaced(meta).await?;
         let archive = self.own_archive(meta).await?;
         let known = self.shared.lock().newest.clone().filter(|point| point.archive == archive);
         let known = known.map(Newest::from).unwrap_or_default();
         let newest = self.find_newest(&self.archive, &known).await?;
-        self.check_copy(meta.claim_to(archive), &newest).await?;
+        self.check_copy(meta, meta.claim_to(archive), &newest).await?;
         let has_stopped = self.is_demoted && meta.refuses_clients() && newest.is_own(meta);
         if let Some(last) = newest.point.clone().filter(|point| has_stopped && point.is_final) {
             return Ok((last, None));
@@ -221,6 +222,11 @@ impl Archiver {
         if let Some(first) = parent.as_mut().filter(|parent| parent.recovery_term > 0) {
             // That is the metadata of the cluster before this one.
             Arc::make_mut(first).groups.remove(&METADATA_GROUP.0);
+        }
+        if let Some(last) = &mut parent
+            && self.lacks_journal(last).await?
+        {
+            Arc::make_mut(last).groups.clear();
         }
         let parent = parent.as_deref();
         if let (Some(parent), Some(tracker)) = (parent, &mut self.shared.lock().status) {
@@ -251,6 +257,19 @@ impl Archiver {
         self.upload(ObjectKind::Point, ObjectWriter::of(point_key(point.number), &point)).await?;
         self.archive.confirm_creation(&point).await?;
         Ok((point.into(), obstacle.or_else(|| self.shared.lock().sweep_failure.clone())))
+    }
+
+    /// Looks for the newest journal of one group, in turn. Without it, no chain is worth continuing.
+    async fn lacks_journal(&self, point: &Point) -> Result<bool, ArchiveError> {
+        let turn = point.number as usize % point.groups.len().max(1);
+        let Some(record) = point.groups.values().nth(turn) else { return Ok(false) };
+
+        let key = record.last.journal.key();
+        let is_missing = !self.archive.has(&key).await?;
+        if is_missing {
+            self.host.report(Event::Failed("find a journal", ArchiveError::missing(&key)));
+        }
+        Ok(is_missing)
     }
 
     /// Every broker that has reported gets an order, because that ends its holds.

@@ -4,7 +4,7 @@
 use super::copying::Copied;
 use super::ownership::Newest;
 use super::{Archiver, Event, ObjectKind};
-use crate::format::{GroupRecord, ObjectWriter, Point, ROOT, point_key};
+use crate::format::{GroupRecord, ObjectWriter, Point, ROOT, point_key, standby_key};
 use crate::{Archive, ArchiveError};
 use std::sync::Arc;
 use weir_core::ids::METADATA_GROUP;
@@ -136,6 +136,9 @@ impl Archiver {
             known.is_well = true;
             return Ok(None);
         };
+        if standby.replaces.is_none() && newest.owner() != meta.cluster_id {
+            self.check_rehearsal(meta).await?;
+        }
         let chosen = self.choose(&self.archive, promotion, &newest).await?;
 
         // Only a listing finds the point if its creation seems to fail.
@@ -146,6 +149,17 @@ impl Archiver {
         };
         let first = self.take_over(meta, &chosen, &newest, number).await?;
         self.finish_promotion(&first).await
+    }
+
+    /// A rehearsal names no cluster that it may stop, so no other may use its bucket.
+    async fn check_rehearsal(&self, meta: &MetadataState) -> Result<(), ArchiveError> {
+        if self.archive.has(&standby_key(&meta.cluster_id)).await? {
+            return Ok(());
+        }
+        Err(refused(
+            "this cluster has not begun the copy at its url, so another one may use it; give a \
+             rehearsal an empty url",
+        ))
     }
 
     async fn finish_promotion(&self, own: &Point) -> Result<Option<u64>, ArchiveError> {
@@ -201,8 +215,14 @@ impl Archiver {
         let newest = known.source.point.clone().ok_or_else(no_point)?;
         self.show_owner(&newest);
         self.check_own_bucket(source, &newest, known.own.point.as_deref()).await?;
+        if self.lacks_copy(&known.copied, known.rounds).await? {
+            self.shared.lock().checks.doubts += 1;
+        }
         let doubts = Some(self.shared.lock().checks.doubts);
         let may_lack_objects = known.own.point.is_some() && known.settled_doubts != doubts;
+        if standby.source.is_some() && known.own.point.is_none() {
+            self.copy_root(source, meta).await?;
+        }
         self.copy_newest(standby, newest.clone(), known).await?;
         if may_lack_objects && standby.source.is_some() {
             self.complete_copy(source, &newest).await?;
@@ -278,6 +298,14 @@ impl Archiver {
         let is_earlier =
             own.archive == newest.archive && newest.generations.starts_with(&own.generations);
 
+        if !is_earlier && own.owner() == newest.owner() && own.replaced_by.is_empty() {
+            return Err(ArchiveError::Unsuitable(format!(
+                "the source has begun a new archive, so the copies here end with point {}; give \
+                 this standby an empty url, or remove its source in order to promote that point",
+                own.number
+            )));
+        }
+
         // The bucket of a former primary ends with a fence, which its successor may not have.
         let is_shared = own.cluster_id == newest.cluster_id
             || !own.replaced_by.is_empty()
@@ -296,9 +324,6 @@ impl Archiver {
             known.own = newest.into();
             return Ok(());
         };
-        if known.own.point.is_none() {
-            self.copy_root(source).await?;
-        }
 
         let mut numbers = vec![newest.number];
         numbers.extend(newest.newest_exact.map(|exact| exact.number));
@@ -327,8 +352,12 @@ impl Archiver {
         Ok(())
     }
 
-    async fn copy_root(&self, source: &Archive) -> Result<(), ArchiveError> {
+    async fn copy_root(&self, source: &Archive, meta: &MetadataState) -> Result<(), ArchiveError> {
         let root = source.root().await?.ok_or_else(|| ArchiveError::missing(ROOT))?;
+        if self.archive.root().await?.is_none() {
+            self.archive.create(ObjectWriter::of(standby_key(&meta.cluster_id), &root)).await?;
+        }
+
         if self.archive.create(ObjectWriter::of(ROOT.to_owned(), &root)).await? {
             return Ok(());
         }

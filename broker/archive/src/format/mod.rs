@@ -7,6 +7,7 @@
 //! | key | frames |
 //! |---|---|
 //! | `archive` | [`Root`] |
+//! | `standbys/CLUSTER` | the same, from the standby that has begun this copy; version 0.3.0 writes none |
 //! | `points/NUMBER` | [`Point`] |
 //! | `journals/NUMBER-RANDOM` | [`Piece`]s |
 //! | `segments/GROUP/NAME` | [`Block`]s, then a [`Footer`] |
@@ -16,7 +17,9 @@ mod point;
 mod segment;
 
 pub use journal::{JOURNALS, JournalName, Piece, PiecePlace, StoredEntry};
-pub use point::{GroupRecord, POINTS, Point, PointMark, ROOT, Root, point_key, point_number};
+pub use point::{
+    GroupRecord, POINTS, Point, PointMark, ROOT, Root, point_key, point_number, standby_key,
+};
 pub use segment::{Block, BlockPlace, Footer, SEGMENTS, SegmentWriter, segment_key, segment_of};
 
 use crate::ArchiveError;

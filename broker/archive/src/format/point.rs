@@ -21,6 +21,11 @@ pub struct Root {
     pub cluster_id: String,
 }
 
+/// Returns the key with which a standby marks a copy as its own.
+pub fn standby_key(cluster_id: &str) -> String {
+    format!("standbys/{cluster_id}")
+}
+
 /// Key of a point.
 pub fn point_key(number: u64) -> String {
     format!("{POINTS}/{number:020}")

@@ -281,12 +281,20 @@ impl Node {
 
 /// Cold records.
 impl Node {
-    /// Returns a group here with cold records, and their archive, unless that is `except`.
-    pub fn cold_group(&self, except: u64) -> Option<(RaftGroupId, u64)> {
-        self.groups.values().find_map(|group| {
+    /// Lists the groups here with cold records and their archives, unless that is `except`. The flag
+    /// is set if the replica here has all records, and will keep them.
+    pub fn cold_groups(&self, except: u64) -> Vec<(RaftGroupId, u64, bool)> {
+        let describe = |group: &Replica| {
             let state = group.machine().partition().filter(|state| state.has_cold_records())?;
-            Some((group.id(), state.segments.archive())).filter(|(_, archive)| *archive != except)
-        })
+            let removed = state.segments.local_cut().removed_offset;
+            let is_whole = removed.max(group.log().tail().local_start()) <= state.cut.offset;
+            Some((group.id(), state.segments.archive(), is_whole))
+        };
+        self.groups
+            .values()
+            .filter_map(describe)
+            .filter(|(_, archive, _)| *archive != except)
+            .collect()
     }
 
     /// Lists the indexes of `archive` at which logs start that are led here.

@@ -22,6 +22,16 @@ pub(crate) struct LostObjects {
 
 /// Mistakes.
 impl World {
+    /// Deletes all objects for good.
+    pub fn delete_all_objects(&mut self) {
+        self.delete_objects(100);
+    }
+
+    /// Replaces the objects for good by those of a copy.
+    pub fn restore_bucket(&mut self, copy: &Bucket) {
+        self.replace_objects(copy);
+    }
+
     /// Deletes a share of the objects.
     pub(crate) fn delete_objects(&mut self, percent: u64) -> LostObjects {
         let lost = self.prepare_loss();
@@ -113,7 +123,7 @@ impl World {
     }
 
     /// Fails if the archive keeps saying that it is current while it could not restore.
-    pub(crate) fn check_archive_state(&mut self) {
+    pub fn check_archive_state(&mut self) {
         let deadline = self.now + NOTICED_WITHIN_MS;
         while self.archive_state() == Some(State::Current) {
             let Err(error) = self.restorable_point() else { return };
@@ -124,7 +134,7 @@ impl World {
     }
 
     /// Waits until the archive is current, and can restore all records that are committed now.
-    pub(crate) fn await_whole_archive(&mut self) {
+    pub fn await_whole_archive(&mut self) {
         let end_of = |group| Some((group, self.oracle().partition(group)?.stable_offset()));
         let ends = Vec::from_iter(self.groups.iter().copied().filter_map(end_of));
         let has_all = |point: &Point| {

@@ -353,6 +353,34 @@ fn a_replica_without_a_last_copy_moves_while_the_bucket_is_away() {
 }
 
 #[test]
+fn an_empty_bucket_replaces_one_whose_cold_records_an_older_replica_has() {
+    for url in [small_settings().url, "memory://second".to_owned()] {
+        let (mut world, _) = with_one_old_replica();
+        world.delete_all_objects();
+        world.change_archive(|settings| settings.url = url);
+
+        world.await_whole_archive();
+        world.finish();
+    }
+}
+
+#[test]
+fn lost_journals_are_written_again() {
+    let limits = ArchiveLimits { rebase_ms: FOREVER_MS, ..Default::default() };
+    let settings = Settings { limits, history_ms: FOREVER_MS, ..small_settings() };
+    let mut world = World::new(1, 3, 3).with_archive(settings);
+    world.run(6_000, Faults::None);
+
+    let kept = world.bucket().copy();
+    kept.list("journals").iter().for_each(|(key, _)| kept.remove(key));
+    world.restore_bucket(&kept);
+    world.run(5_000, Faults::None);
+    assert_eq!(world.archive_state(), Some(State::Current));
+    world.check_archive_state();
+    world.finish();
+}
+
+#[test]
 fn an_older_replica_uploads_the_lost_records_that_its_leader_lacks() {
     let (mut world, old) = with_one_old_replica();
     let to = world.brokers().into_iter().find(|at| *at != old && world.replica(*at).is_some());

@@ -174,6 +174,35 @@ fn a_running_primary_is_fenced_and_refuses_publishes() {
 }
 
 #[test]
+fn a_fenced_primary_stays_so_when_its_bucket_is_emptied() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    standby.promote(Promotion::Exact, &primary);
+    standby.await_promotion(&mut primary);
+    standby.run_beside(&mut primary, 3_000, Faults::None);
+
+    primary.delete_all_objects();
+    primary.run(8_000, Faults::None);
+    assert_eq!(primary.archive_role(), Some(Role::Fenced));
+    assert!(!confirms_publishes(&mut primary));
+}
+
+#[test]
+fn a_standby_copies_lost_segments_again_without_a_sweep() {
+    let settings = Settings { history_ms: FOREVER_MS, ..small_settings() };
+    let mut primary = World::new(1, 3, 3).with_archive(settings);
+    let mut standby = primary.standby(100, 3, StandbyBucket::Own);
+    standby.run_beside(&mut primary, 6_000, Faults::None);
+    primary.lull(FOREVER_MS);
+    standby.run_beside(&mut primary, 3_000, Faults::None);
+
+    let kept = standby.bucket().copy();
+    kept.list(SEGMENTS).iter().for_each(|(key, _)| kept.remove(key));
+    standby.restore_bucket(&kept);
+    standby.run_beside(&mut primary, 8_000, Faults::None);
+    assert!(standby.bucket().list(SEGMENTS).iter().any(|at| at.0 == primary.first_segment_key()));
+}
+
+#[test]
 fn a_primary_whose_bucket_was_away_is_fenced_when_it_returns() {
     let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
     standby.set_source_away(true);

@@ -56,6 +56,7 @@ mod silence;
 mod soak;
 mod standby;
 mod stored;
+mod strangers;
 mod stubs;
 mod subscriptions;
 mod tiering;

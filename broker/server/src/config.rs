@@ -81,7 +81,7 @@ pub struct Config {
     #[arg(long, env = "WEIR_PEERS", value_delimiter = ',', value_parser = peer)]
     pub peers: Vec<String>,
     /// Id of the cluster that this broker belongs to. A broker with an empty disk then joins this
-    /// cluster and never forms another.
+    /// cluster and never forms another. One with the data of another cluster does not start.
     #[arg(long, env = "WEIR_CLUSTER_ID", default_value = "", value_parser = cluster_id)]
     pub cluster_id: String,
     /// Limit of connections to all client listeners together, and to each other gRPC port. By

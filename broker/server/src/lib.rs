@@ -151,6 +151,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let expected = expected_cluster_id(&config);
     let me = own_entry(&config, &ports);
     let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone(), dialer)?);
+    check_cluster(&config, &formation.identity())?;
     // before the peer port is served, where another broker may assign an id
     let has_id = formation.identity().broker_id != 0;
     let origin = if has_id { IdOrigin::EarlierProcess } else { IdOrigin::ThisProcess };
@@ -281,6 +282,18 @@ fn report_recovery(store: &RocksStore, rebuilt: bool, metrics: &Metrics) {
             "the write-ahead log had a torn tail; an unfinished write was discarded"
         );
     }
+}
+
+/// Refuses the volume of another cluster, which would answer the clients of this one.
+fn check_cluster(config: &Config, identity: &Identity) -> anyhow::Result<()> {
+    let (wanted, found) = (&config.cluster_id, &identity.cluster_id);
+    anyhow::ensure!(
+        wanted.is_empty() || !identity.active || wanted == found,
+        "{} belongs to the cluster {found}, and this broker to {wanted}; give the broker its own \
+         volume or an empty one, the data is intact",
+        config.data.display()
+    );
+    Ok(())
 }
 
 /// Starts the core and its streams to other brokers.

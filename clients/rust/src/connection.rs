@@ -255,6 +255,14 @@ impl Client {
                     Ok(answer) if is_older(&answer, &known.metadata) => {
                         last = format!("{address}: the metadata of the broker is outdated")
                     }
+                    // A seed may lead to a successor, such as a promoted standby.
+                    Ok(answer)
+                        if known.is_known()
+                            && answer.cluster_id != known.metadata.cluster_id
+                            && !self.0.seeds.contains(&address) =>
+                    {
+                        last = format!("{address}: the broker belongs to another cluster")
+                    }
                     Ok(metadata) => return Ok((address, metadata)),
                     Err(status) => {
                         self.give_up(&address);

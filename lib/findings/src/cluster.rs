@@ -51,7 +51,7 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             missing,
             "VolumeRolledBack",
             "its volume is an older copy, so it neither votes nor appends",
-            "one such broker is rebuilt by itself; for more, attach their newest volumes again",
+            "one such broker is rebuilt by itself, unless a leaderless partition needs it; otherwise attach the newest volumes again",
         ),
         ("lost", _) => found(
             Severity::Warning,

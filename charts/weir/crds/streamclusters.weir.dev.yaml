@@ -47,7 +47,7 @@ spec:
       name: Archive
       priority: 1
       type: string
-    - jsonPath: .status.conditions[?(@.type=="Healthy")].reason
+    - jsonPath: .status.conditions[?(@.type=="Unhealthy")].reason
       name: Health
       priority: 1
       type: string
@@ -1872,7 +1872,7 @@ spec:
                   replaced. `Degraded`: a partition lacks a leader or a replica. `UpgradeFinalized`: the
                   brokers use everything that their version supports. `Secured`: all brokers require TLS,
                   credentials and grants. `CertificateInvalid`: a certificate of the spec cannot be used.
-                  `Healthy`: there are no `findings`; otherwise it has the reason of the first.
+                  `Unhealthy`: there are `findings`, and it has the reason of the first.
                   `Archiving`, only with `spec.archive`: the bucket has a recent, exact point.
                   These exist only while they are true: `Reconciling`: the spec, including its archive, is not
                   carried out yet. `Stalled`: that needs an administrator.

@@ -2635,7 +2635,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (reason) (weir_operator_findings{cluster_namespace=~\"$namespace\", cluster=~\"$cluster\", severity=\"critical\"}) or on () label_replace(0 * count(weir_operator_condition{resource_namespace=~\"$namespace\", name=~\"$cluster\", type=\"Healthy\"}) or 0 * count(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}) - 1, \"reason\", \"Findings\", \"\", \"\")",
+         "expr": "sum by (reason) (weir_operator_findings{cluster_namespace=~\"$namespace\", cluster=~\"$cluster\", severity=\"critical\"}) or on () label_replace(0 * count(weir_operator_condition{resource_namespace=~\"$namespace\", name=~\"$cluster\", type=\"Unhealthy\"}) or 0 * count(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}) - 1, \"reason\", \"Findings\", \"\", \"\")",
          "legendFormat": "{{reason}}",
          "instant": true,
          "range": false
@@ -2718,7 +2718,7 @@ data:
           "type": "prometheus",
           "uid": "${datasource}"
          },
-         "expr": "sum by (reason) (weir_operator_findings{cluster_namespace=~\"$namespace\", cluster=~\"$cluster\", severity=\"warning\"}) or on () label_replace(0 * count(weir_operator_condition{resource_namespace=~\"$namespace\", name=~\"$cluster\", type=\"Healthy\"}) or 0 * count(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}) - 1, \"reason\", \"Findings\", \"\", \"\")",
+         "expr": "sum by (reason) (weir_operator_findings{cluster_namespace=~\"$namespace\", cluster=~\"$cluster\", severity=\"warning\"}) or on () label_replace(0 * count(weir_operator_condition{resource_namespace=~\"$namespace\", name=~\"$cluster\", type=\"Unhealthy\"}) or 0 * count(weir_cluster_brokers{namespace=~\"$namespace\", weir_cluster=~\"$cluster\"}) - 1, \"reason\", \"Findings\", \"\", \"\")",
          "legendFormat": "{{reason}}",
          "instant": true,
          "range": false

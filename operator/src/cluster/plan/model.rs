@@ -499,7 +499,13 @@ fn an_unready_broker_that_votes_is_kept_if_it_shares_a_partition_with_an_absent_
         model.set_ready(broker, false);
         model.seconds += 60;
         assert_eq!(model.plan().replace.len(), usize::from(may_stop));
+
+        // It may only have stalled, and no pod has shown that the new template works.
         model.down.insert(broker);
+        assert_eq!(model.plan().replace.len(), usize::from(may_stop));
+
+        let crash = Blocked { reason: Reason::Crashed, message: String::new() };
+        model.seen.pods[broker].fault = Some(crash);
         assert_eq!(model.plan().replace.len(), 1);
     }
 }

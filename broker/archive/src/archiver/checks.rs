@@ -84,7 +84,7 @@ impl Checks {
             Some(Lack { error, remedy: Remedy::StartBrokers, .. }) => {
                 Obstacle::Unsuitable(format!(
                     "{error}, and a replica that may have these records does not answer; put the object \
-                 back, or start and upgrade all brokers"
+                     back, or start and upgrade all brokers"
                 ))
             }
             Some(Lack { error, .. }) => {

@@ -120,7 +120,7 @@ impl Archiver {
         Err(ArchiveError::Interrupted(text.to_owned()))
     }
 
-    /// Looks for such a group among the replicas here.
+    /// Lists the groups whose replicas here have left records to an archive other than `except`.
     pub(super) async fn find_cold(&self, except: u64) -> Option<ColdGroup> {
         let mut cold = ColdGroup::default();
         for shard in 0..self.host.shards().count() {

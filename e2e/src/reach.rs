@@ -175,7 +175,9 @@ impl Caller {
                 return Ok(serde_json::from_slice(&said.stdout)?);
             }
             let error = String::from_utf8_lossy(&said.stderr);
-            let is_unavailable = error.contains("Unavailable") || error.contains("Failed to dial");
+            // If a kill interrupts its reflection, grpcurl tries `v1alpha`, which no broker serves.
+            let outages = ["Unavailable", "Failed to dial", "does not support the reflection API"];
+            let is_unavailable = outages.iter().any(|text| error.contains(text));
             ensure!(is_unavailable && begun.elapsed() < LONG, "{method} at {address}: {error}");
             self.retries.set(self.retries.get() + 1);
             tokio::time::sleep(Duration::from_millis(100)).await;

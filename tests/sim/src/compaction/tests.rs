@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::Faults;
+use crate::state::Asked;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use weir_core::balance::status::{BalanceSettings, ManualMove};
@@ -9,6 +10,8 @@ use weir_core::compaction::PassPlan;
 use weir_core::entry::{EntryContext, EntryKind, entry_bytes};
 use weir_core::eraftpb::Entry;
 use weir_core::ids::{METADATA_GROUP, ReplicaId};
+use weir_core::machine::metadata::command::{CommandKind, Reassign};
+use weir_core::machine::metadata::state::{MoveNote, MoveReason};
 use weir_core::storage::{Checkpoint, Cleaned, WriteOp};
 use weir_store::mem::MemStore;
 
@@ -191,7 +194,8 @@ fn a_replica_that_is_away_over_a_tombstone_does_not_keep_the_key() {
 
 #[test]
 fn a_replica_that_returns_by_a_cancellation_does_not_keep_a_deleted_key() {
-    for seed in 0..3 {
+    let reasons = [MoveReason::Manual, MoveReason::Drain, MoveReason::Replicas];
+    for (seed, reason) in (0..3).flat_map(|seed| reasons.map(|reason| (seed, reason))) {
         let mut world =
             World::compacted(seed, 5, false).with_limits(|limits| limits.balance_after_ms = 60_000);
         world.set_balancing(BalanceSettings { paused: true, ..Default::default() });
@@ -209,18 +213,35 @@ fn a_replica_that_returns_by_a_cancellation_does_not_keep_a_deleted_key() {
         assert_eq!(world.controller(), Some(controller));
 
         let source = world.replica(from).unwrap();
-        world.request_move(group, ManualMove::Replica { from, to }).unwrap();
         world.stop(from, u64::MAX);
+        world.run(3_000, Faults::None);
+
+        let members = [leader, followers[1], to];
+        let count = if reason == MoveReason::Replicas { 2 } else { 3 };
+        let change = Reassign {
+            group: group.0,
+            expected_epoch: world.metadata().unwrap().groups[&group.0].epoch,
+            brokers: members[..count].iter().map(|broker| broker.0).collect(),
+            note: Some(MoveNote { reason: reason.into(), ..Default::default() }),
+            ..Default::default()
+        };
+        world.propose(controller, Asked::Administer, CommandKind::Reassign(change));
 
         // The group replaces the source, but the controller does not learn that.
-        world.run(300, Faults::None);
+        let has_learned = (0..300).any(|_| {
+            world.run(1, Faults::None);
+            !world.node(leader).unwrap().metadata().groups[&group.0].is_settled()
+        });
+        assert!(has_learned);
         world.cut(leader, controller);
         world.run(10_000, Faults::None);
         assert!(!world.group_at(leader, group).unwrap().conf().voters.contains(&source.0));
 
         world.start_again(from);
         world.run(3_000, Faults::None);
-        world.request_move(group, ManualMove::Cancel).unwrap();
+        if reason == MoveReason::Manual {
+            world.request_move(group, ManualMove::Cancel).unwrap();
+        }
         world.run(300, Faults::None);
         world.heal();
         world.run(4_000, Faults::None);

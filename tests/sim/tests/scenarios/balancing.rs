@@ -154,3 +154,32 @@ fn a_leader_with_old_metadata_resumes_no_cancelled_move() {
     world.start_again(target);
     world.finish();
 }
+
+#[test]
+fn a_reduction_loses_nothing_whenever_the_broker_that_it_keeps_stops() {
+    let mut taken_back = 0;
+    for seed in 0..12 {
+        let mut world = World::new(seed, 3, 3);
+        world.run(6_000, Faults::None);
+        let group = world.group();
+        let assignment = |world: &World| world.metadata().unwrap().groups[&group.0].clone();
+
+        world.set_replicas(1);
+        let has_begun = (0..1_000).any(|_| {
+            world.run(5, Faults::None);
+            assignment(&world).replicas.len() == 1
+        });
+        assert!(has_begun, "seed {seed}");
+        let kept = assignment(&world).replicas[0].broker;
+        world.run(seed * seed * 5, Faults::None);
+        world.stop(BrokerId(kept), 30_000);
+
+        world.run(25_000, Faults::None);
+        let after = assignment(&world);
+        taken_back += u32::from(after.is_settled() && after.replica_on(BrokerId(kept)).is_none());
+        world.run(10_000, Faults::None);
+        world.set_replicas(3);
+        world.finish();
+    }
+    assert!(taken_back > 0);
+}

@@ -117,7 +117,8 @@ pub(crate) fn plan(
 
     let mut repairs = Repairs::default();
     for &id in open {
-        if let Some(members) = meta.groups.get(&id).and_then(|group| undrained(situation, group)) {
+        if let Some(members) = meta.groups.get(&id).and_then(|at| taken_back(situation, needs, at))
+        {
             repairs.commands.push(situation.reassign(id, &members, MoveReason::Cancelled, 0));
             due.retain(|(_, other, _)| *other != id);
         }
@@ -135,21 +136,49 @@ pub(crate) fn plan(
     repairs
 }
 
-/// Returns the former members of a group whose move is for a drain that was cancelled. The targets then
-/// delete their partial copies. A source that a successor on its broker may have deleted cannot stay.
-fn undrained(situation: &Situation<'_>, group: &Assignment) -> Option<Vec<BrokerId>> {
+/// Returns the former members of a group whose move is to be cancelled. The targets then delete their
+/// partial copies. A source that a successor on its broker may have deleted cannot stay.
+fn taken_back(
+    situation: &Situation<'_>,
+    needs: &Needs,
+    group: &Assignment,
+) -> Option<Vec<BrokerId>> {
     let may_stay = |source: &ReplicaRecord| {
         let mut all = group.replicas.iter().chain(&group.leaving);
         !situation.outages.affects(source.broker)
             && all.all(|other| other.broker != source.broker || other.id == source.id)
     };
 
+    let former = match group.move_reason() {
+        _ if !situation.uses_reports() => None,
+        MoveReason::Drain => before_drain(group),
+        MoveReason::Replicas => before_reduction(situation, needs, group),
+        _ => None,
+    }?;
+    let are_active = former.iter().all(|broker| situation.is_active(*broker));
+    (are_active && group.sources().all(may_stay)).then_some(former)
+}
+
+/// Once the drain is cancelled, all these brokers are active.
+fn before_drain(group: &Assignment) -> Option<Vec<BrokerId>> {
     let targets = group.joining().count();
-    let is_drained = situation.uses_reports() && group.move_reason() == MoveReason::Drain;
-    let is_reversible = targets > 0 && targets == group.sources().count();
-    let former = (is_drained && is_reversible).then(|| group.former_brokers())?;
-    let is_over = former.iter().all(|broker| situation.is_active(*broker));
-    (is_over && group.sources().all(may_stay)).then_some(former)
+    (targets > 0 && targets == group.sources().count()).then(|| group.former_brokers())
+}
+
+/// A reduction ends if more replicas are wanted again, or if those that it keeps have no majority.
+/// The next one keeps others.
+fn before_reduction(
+    situation: &Situation<'_>,
+    needs: &Needs,
+    group: &Assignment,
+) -> Option<Vec<BrokerId>> {
+    let kept = group.replicas.len();
+    let is_reduction = !group.leaving.is_empty() && group.joining().next().is_none();
+    let is_unwanted = needs.wanted_replicas(situation.meta, group) > kept;
+    let is_stuck = 2 * group.brokers().filter(|id| situation.runs(id.0)).count() <= kept;
+
+    let sources = group.sources().map(|source| BrokerId(source.broker));
+    (is_reduction && (is_unwanted || is_stuck)).then(|| group.brokers().chain(sources).collect())
 }
 
 /// Returns true if a replica is assigned to a broker whose disk was lost.

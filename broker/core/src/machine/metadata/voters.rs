@@ -19,8 +19,17 @@ pub(crate) fn plan(meta: &MetadataState, outages: &Outages) -> Option<Command> {
         return None;
     }
 
-    let mut members = members(meta, group);
-    let voters = choose_voters(meta, outages, group, &members);
+    // A draining broker needs the metadata as long as it has replicas of partitions.
+    let mut members = members_with(meta, group, |draining| holds_partitions(meta, draining.0));
+    let mut voters = choose_voters(meta, outages, group, &members);
+
+    // Such a change would not end, and the drain could no longer be cancelled.
+    if 2 * voters.iter().filter(|id| !outages.is_silent(id.0)).count() <= voters.len() {
+        members = members_with(meta, group, |draining| {
+            !outages.is_silent(draining.0) || holds_partitions(meta, draining.0)
+        });
+        voters = choose_voters(meta, outages, group, &members);
+    }
     members.sort_by_key(|member| !voters.contains(member));
 
     let present = group.replicas.iter().map(|replica| (BrokerId(replica.broker), !replica.learner));
@@ -38,12 +47,15 @@ pub(crate) fn plan(meta: &MetadataState, outages: &Outages) -> Option<Command> {
     Some(CommandKind::Reassign(change).into())
 }
 
-/// Returns the present members that stay, followed by the new ones.
-fn members(meta: &MetadataState, group: &Assignment) -> Vec<BrokerId> {
-    // A draining broker needs the metadata as long as it has replicas of partitions.
+/// Returns the present members that stay, followed by the new ones. `is_kept` selects draining ones.
+fn members_with(
+    meta: &MetadataState,
+    group: &Assignment,
+    is_kept: impl Fn(BrokerId) -> bool,
+) -> Vec<BrokerId> {
     let stays = |id: &BrokerId| match meta.broker(*id).map(|broker| broker.phase()) {
         Some(Phase::Active) => true,
-        Some(Phase::Draining) => holds_partitions(meta, id.0),
+        Some(Phase::Draining) => is_kept(*id),
         _ => false,
     };
     let present = group.replicas.iter().map(|replica| BrokerId(replica.broker)).filter(stays);

@@ -320,6 +320,53 @@ fn fewer_replicas_give_up_silent_brokers_and_then_those_of_the_fullest_racks() {
 }
 
 #[test]
+fn a_reduction_is_taken_back_with_the_same_replicas() {
+    let mut cluster = Cluster::new("   ");
+    cluster.apply_topic("t", 1, 3);
+    let ids = |cluster: &Cluster| {
+        let replicas = cluster.partitions().flat_map(|group| &group.replicas);
+        std::collections::BTreeSet::from_iter(replicas.map(|replica| replica.id))
+    };
+    let before = ids(&cluster);
+
+    cluster.apply_topic("t", 1, 1);
+    cluster.begin_changes();
+    cluster.apply_topic("t", 1, 3);
+    cluster.begin_changes();
+    assert_eq!(ids(&cluster), before);
+}
+
+#[test]
+fn a_reduction_that_keeps_a_silent_broker_begins_again_with_another() {
+    let mut cluster = Cluster::new("   ");
+    cluster.apply_topic("t", 1, 3);
+    cluster.apply_topic("t", 1, 1);
+    cluster.begin_changes();
+    let kept = cluster.partitions().next().unwrap().replicas[0].broker;
+
+    cluster.set_outage(kept, Outage::Silent);
+    cluster.run();
+    assert_eq!(cluster.replicas_on(kept), 0);
+    assert!(cluster.partitions().all(|group| group.replicas.len() == 1));
+}
+
+#[test]
+fn a_drain_can_be_cancelled_while_the_remaining_brokers_have_no_majority() {
+    for outage in [Outage::Silent, Outage::Absent] {
+        let mut cluster = Cluster::new("   ");
+        cluster.set_outage(2, outage);
+        for next in [Phase::Draining, Phase::Active, Phase::Draining] {
+            apply(&mut cluster.state, phase(3, next)).unwrap();
+            cluster.run();
+        }
+
+        cluster.outages.0.clear();
+        cluster.run();
+        assert!(!cluster.state.brokers.contains_key(&3));
+    }
+}
+
+#[test]
 fn nothing_is_copied_because_a_rack_is_down() {
     let mut cluster = Cluster::new("aabbcc");
     cluster.apply_topic("t", 12, 3);

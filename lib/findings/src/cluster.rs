@@ -50,7 +50,7 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
         _ if survey.metadata.rolled_back_brokers.contains(id) => found(
             missing,
             "VolumeRolledBack",
-            "its volume is an older copy, so it neither votes nor appends",
+            &of_rollback(survey, *id),
             "one such broker is rebuilt by itself, unless a leaderless partition needs it; otherwise attach the newest volumes again",
         ),
         ("lost", _) => found(
@@ -103,6 +103,18 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
         ),
         _ => return None,
     })
+}
+
+fn of_rollback(survey: &Survey, broker: u64) -> String {
+    let cause = "its volume is an older copy, so it neither votes nor appends";
+    let needs_it = |p: &v1::Partition| p.replicas.contains(&broker) && survey.is_leaderless(p);
+    match affected(survey, needs_it) {
+        Some((Subject::Topic(name), partitions)) => {
+            format!("{cause}; it is not rebuilt because of {partitions} of {name}")
+        }
+        Some((_, partitions)) => format!("{cause}; it is not rebuilt because of {partitions}"),
+        None => cause.to_owned(),
+    }
 }
 
 fn of_metadata(survey: &Survey, group: &v1::Partition) -> Option<Finding> {

@@ -335,3 +335,15 @@ fn rates_compare_only_what_both_surveys_have() {
     assert!(Rates::between(&earlier, &later).subscriptions.is_empty());
     assert!(Rates::between(&later, &later).topics.is_empty());
 }
+
+#[test]
+fn a_rolled_back_volume_names_the_topic_that_keeps_it_from_being_rebuilt() {
+    let mut survey = healthy();
+    survey.metadata.rolled_back_brokers = vec![2];
+    survey.partitions.remove(&7);
+    survey.metadata.topics[0].partitions[0].leader = 0;
+
+    let found = weir_findings::of_cluster(&survey);
+    let cause = &found.iter().find(|at| at.reason == "VolumeRolledBack").unwrap().cause;
+    assert!(cause.ends_with("because of 1 partition of n/t"), "{cause}");
+}

@@ -130,6 +130,7 @@ async fn identity(client: &Client) -> Result<Check, Error> {
 fn refusal(error: &Error) -> Check {
     let name = match error {
         Error::Setup(_) => "tls",
+        Error::Refused { code: tonic::Code::InvalidArgument, .. } => "context",
         Error::Refused { .. } => "credentials",
         _ => "broker",
     };

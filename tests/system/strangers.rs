@@ -54,3 +54,16 @@ async fn a_client_does_not_follow_another_cluster_at_the_address_of_a_member() {
     let runtime = tokio::runtime::Handle::current();
     cluster.kill_and("weir-1", || tokio::task::block_in_place(|| runtime.block_on(meanwhile)));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn addresses_of_different_clusters_are_refused() {
+    let [(one, _), (other, _)] = [empty(1), empty(1)];
+    let servers = format!("{},{}", one.servers, other.servers);
+
+    for command in [&["publish", "t", "hello"][..], &["doctor"]] {
+        let mut weir = Command::new(programs().join("weir"));
+        let (code, out, errors) = run_command(weir.args(["--server", &servers]).args(command), "");
+        let said = out + &errors;
+        assert!(code != 0 && said.contains("only addresses of one cluster"), "{said}");
+    }
+}

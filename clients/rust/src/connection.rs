@@ -1,6 +1,7 @@
 //! Connection to a cluster: transports to its brokers, and the metadata that they return.
 
 mod routes;
+mod seeds;
 
 use self::routes::RouteRequests;
 use crate::cluster::{Cluster, is_older, with_known_broker};
@@ -206,7 +207,8 @@ impl Client {
     }
 
     /// Requests the metadata from the brokers, one shortly after the other, and uses the first
-    /// valid answer. A broker that is not available therefore causes no delay.
+    /// valid answer. A broker that is not available therefore causes no delay, except that the first
+    /// request waits up to 0.7 s for each seed, in order to refuse those of different clusters.
     pub async fn refresh(&self) -> Result<Arc<Cluster>, Error> {
         let (address, metadata) = self.first_answer(&v1::GetMetadataRequest::default()).await?;
         let cluster = Arc::new(Cluster { metadata });
@@ -263,7 +265,11 @@ impl Client {
                     {
                         last = format!("{address}: the broker belongs to another cluster")
                     }
-                    Ok(metadata) => return Ok((address, metadata)),
+                    Ok(answer) => match self.check_seeds(&address, &answer, &known).await {
+                        Ok(()) => return Ok((address, answer)),
+                        Err(error) if known.is_known() => last = error.to_string(),
+                        Err(error) => return Err(error),
+                    },
                     Err(status) => {
                         self.give_up(&address);
                         last = format!("{address}: {}", status.message());

@@ -88,7 +88,7 @@ impl Client {
 }
 
 /// Brokers before 0.3.0 ignore `only_routes`, which only makes their answer larger.
-fn routes_request(topics: Vec<String>) -> v1::GetMetadataRequest {
+pub(super) fn routes_request(topics: Vec<String>) -> v1::GetMetadataRequest {
     v1::GetMetadataRequest { topics, only_routes: true, ..Default::default() }
 }
 

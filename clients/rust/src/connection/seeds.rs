@@ -1,0 +1,48 @@
+//! The check that all seeds lead to one cluster. Otherwise chance would decide where a message goes.
+
+use super::routes::routes_request;
+use super::{ANSWER_WITHIN, Client};
+use crate::cluster::Cluster;
+use crate::error::Error;
+use crate::transport::response_of;
+use futures::future::join_all;
+use weir_proto::v1::{self, metadata_client::MetadataClient};
+
+impl Client {
+    /// Compares the first answer of a cluster with those of the other seeds. One that hangs delays it.
+    pub(super) async fn check_seeds(
+        &self,
+        address: &str,
+        answer: &v1::GetMetadataResponse,
+        known: &Cluster,
+    ) -> Result<(), Error> {
+        let id = &answer.cluster_id;
+        if *id == known.metadata.cluster_id {
+            return Ok(());
+        }
+
+        let others = self.0.seeds.iter().filter(|seed| *seed != address);
+        let asked = others.map(async |seed| Some((seed, self.cluster_at(seed).await?)));
+        match join_all(asked).await.into_iter().flatten().find(|(_, other)| other != id) {
+            None => Ok(()),
+            Some((seed, other)) => Err(Error::Refused {
+                code: tonic::Code::InvalidArgument,
+                reason: "INVALID".to_owned(),
+                message: format!(
+                    "{address} belongs to the cluster {id}, and {seed} to {other}; give only \
+                     addresses of one cluster"
+                ),
+            }),
+        }
+    }
+
+    /// Returns the id of the cluster that answers at a seed.
+    async fn cluster_at(&self, seed: &str) -> Option<String> {
+        let mut broker = MetadataClient::new(self.direct(seed).ok()?);
+        // Any name keeps the answer small.
+        let request = routes_request(vec!["none".to_owned()]);
+
+        let answer = response_of(broker.get(request), ANSWER_WITHIN).await.ok()?;
+        Some(answer.cluster_id).filter(|id| !id.is_empty())
+    }
+}

@@ -104,7 +104,11 @@ async fn removing_the_archive_does_not_end_the_wait_of_a_replica_with_the_last_c
     eventually("the move waits", async || moves().contains("has not returned")).await;
 
     fs::write(&settings, "{}").unwrap();
-    metadata_shows(&client, "it has no archive", |known| known.metadata.archive.is_none()).await;
+    status_shows(&client, "the removed archive is missed", |status| {
+        status.state() == ArchiveState::BucketUnreachable
+            && status.message.contains("not in the settings")
+    })
+    .await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(moves().contains("has not returned"), "{}", moves());
 
@@ -114,6 +118,7 @@ async fn removing_the_archive_does_not_end_the_wait_of_a_replica_with_the_last_c
     })
     .await;
     assert_eq!(read_numbers(&client, "t", 1).await, published);
+    metadata_shows(&client, "it has no archive", |known| known.metadata.archive.is_none()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

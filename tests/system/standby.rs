@@ -68,6 +68,10 @@ impl Site {
         write_settings(self.folder.path(), &self.url, sections);
     }
 
+    fn remove_archive(&self) {
+        std::fs::write(self.folder.path().join("settings.yaml"), "{}").unwrap();
+    }
+
     fn promote(&self, source: &Self, point: &str, replaces: Option<&str>) {
         let mut standby = json!({"source": {"url": source.url}, "promote": point});
         if let Some(id) = replaces {
@@ -545,4 +549,73 @@ async fn a_standby_serves_its_copies_after_a_lost_region_and_fences_the_source_l
     source.has_role(ArchiveRole::Fenced).await;
     assert!(!source.accepts(99).await);
     points_continue(&standby.client, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_named_point_is_promoted_from_an_archive_that_its_cluster_has_left() {
+    for has_new_url in [true, false] {
+        let [earlier, later, own] = [(); 3].map(|()| Bucket::create());
+        let source = Site::primary(1, &earlier).await;
+        let standby = Site::standby(1, &own, &source).await;
+        source.publish(0).await;
+        standby.catches_up_with(&source).await;
+
+        match has_new_url {
+            true => write_settings(source.folder.path(), &later.url(), json!({})),
+            false => source.remove_archive(),
+        }
+        let is_left = async || !files(&earlier.objects().join("departures")).is_empty();
+        eventually("the archive is marked", is_left).await;
+        source.publish(1).await;
+
+        standby.promote(&source, "exact", Some(&source.id));
+        let advice = standby.refuses_promotion("has left the source").await.message;
+        standby.promote(&source, advice.rsplit(' ').next().unwrap(), Some(&source.id));
+        standby.serves().await;
+        assert_eq!(standby.numbers().await, [0]);
+        status_shows(&standby.client, "the source still runs", |status| {
+            status.state() == ArchiveState::SourceNotFenced && status.message.contains("has left")
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_that_returns_to_its_archive_is_fenced_there_and_says_so_without_it() {
+    let [bucket, own] = [(); 2].map(|()| Bucket::create());
+    let source = Site::primary(3, &bucket).await;
+    let standby = Site::standby(3, &own, &source).await;
+    standby.catches_up_with(&source).await;
+
+    source.remove_archive();
+    let is_left = async || !files(&bucket.objects().join("departures")).is_empty();
+    eventually("the archive is marked", is_left).await;
+    source.configure(json!({}));
+    standby.catches_up_with(&source).await;
+    standby.promote(&source, "exact", Some(&source.id));
+    source.has_role(ArchiveRole::Fenced).await;
+
+    source.remove_archive();
+    for server in source.cluster.addresses("client") {
+        status_shows(&Client::new(&server).unwrap(), "the fence is shown", |status| {
+            status.role() == ArchiveRole::Fenced && status.message.contains("that was promoted")
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_with_swapped_urls_fences_the_cluster_whose_bucket_it_takes() {
+    let [east, west] = [(); 2].map(|()| Bucket::create());
+    let primary = Site::primary(1, &east).await;
+    primary.publish(0).await;
+    points_continue(&primary.client, LATER_POINTS).await;
+
+    let standby =
+        json!({"source": {"url": west.url()}, "promote": "exact", "replaces": primary.id});
+    let successor = Site::start(1, &east, json!({"standby": standby})).await;
+    successor.serves().await;
+    primary.has_role(ArchiveRole::Fenced).await;
+    assert!(!primary.accepts(1).await);
+    assert_eq!(successor.numbers().await, [0]);
 }

@@ -305,12 +305,13 @@ impl Engine {
         self.archive.own_status(self.view.stamp_ms())
     }
 
-    /// Returns the controller's status without waiting for it; `None` without an archive.
+    /// Returns the controller's status without waiting for it; `None` without an archive, unless a
+    /// removed one is a cause of trouble.
     pub(crate) fn archive_status(&self) -> Option<ArchiveStatus> {
-        let url = self.settings.borrow().archive_url.clone()?;
+        let url = self.settings.borrow().archive_url.clone();
         let reported = || self.archive.reported_by(self.view.controller()?);
         let known = self.own_archive_status().or_else(reported);
-        Some(known.unwrap_or(ArchiveStatus { url, ..Default::default() }))
+        known.or(url.map(|url| ArchiveStatus { url, ..Default::default() }))
     }
 
     /// Refuses what the session may not do. The error is the same for objects that do not exist.

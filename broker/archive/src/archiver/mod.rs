@@ -6,6 +6,7 @@
 //! | `journals.rs` | this broker's part of a point |
 //! | `ownership.rs` | the controller's proof that the archive is its cluster's |
 //! | `moves.rs` | the checks before the cluster follows another URL |
+//! | `departure.rs` | what the cluster leaves in an archive that it no longer writes, and what it reports about it |
 //! | `pause.rs`, `points.rs` | the controller's way to a point |
 //! | `sweep.rs` | the horizon, and the deletion of what only earlier points need |
 //! | `tiering.rs` | the relief of a disk that fills up, and the indexes that retention needs |
@@ -18,6 +19,7 @@
 
 mod checks;
 mod copying;
+mod departure;
 mod holders;
 mod host;
 mod journals;
@@ -71,6 +73,9 @@ pub struct Settings {
     pub points: PointLimits,
 }
 
+/// Returns the archive at a URL, with the cluster's own credentials. It makes no request.
+pub type Opener = Box<dyn Fn(&str) -> Archive + Send + Sync>;
+
 /// What the parts of an archiver tell each other.
 #[derive(Default)]
 struct Shared {
@@ -108,6 +113,8 @@ pub struct Archiver {
     is_demoted: bool,
     /// Whether the archive was removed from the settings, and only has cold records.
     is_retired: bool,
+    /// Without it, an earlier URL is left as it is.
+    opener: Option<Opener>,
     shared: Mutex<Shared>,
 }
 
@@ -121,6 +128,7 @@ impl Archiver {
             standby: None,
             is_demoted: false,
             is_retired: false,
+            opener: None,
             shared: Mutex::default(),
         }
     }
@@ -130,7 +138,13 @@ impl Archiver {
         Self { standby, is_demoted, ..self }
     }
 
-    /// Lets the archiver write nothing. It only reads back the records that would leave with a replica.
+    /// Lets the controller mark the archive at the cluster's earlier URL as left.
+    pub fn with_opener(self, opener: Opener) -> Self {
+        Self { opener: Some(opener), ..self }
+    }
+
+    /// Lets the archiver upload nothing. It marks the archive as left, reports what the cluster still
+    /// needs of it, and reads back the records that would leave with a replica.
     pub fn retired(self) -> Self {
         Self { is_retired: true, ..self }
     }
@@ -139,7 +153,8 @@ impl Archiver {
     /// shards with [`Node::set_archiving`](weir_core::node::Node::set_archiving).
     pub async fn run(&self) {
         if self.is_retired {
-            return self.verify_removals().await;
+            futures::join!(self.verify_removals(), self.watch_removed());
+            return;
         }
 
         let (limits, is_standby) = (self.settings.limits, self.standby.is_some());
@@ -170,7 +185,8 @@ impl Archiver {
     pub async fn answer(&self, question: Bytes) -> Result<Bytes, String> {
         let Question { from, kind } = Question::decode(question).map_err(|e| e.to_string())?;
         let kind = kind.ok_or("the question about the archive is of a newer version")?;
-        if self.is_retired && !matches!(kind, QuestionKind::LocalStart(_)) {
+        let only_reads = matches!(kind, QuestionKind::LocalStart(_) | QuestionKind::FindCold(_));
+        if self.is_retired && !only_reads {
             return Err(NO_ARCHIVE.to_owned());
         }
         Ok(Reply { kind: self.reply(BrokerId(from), kind).await }.encode_to_vec().into())

@@ -17,7 +17,7 @@ const ANSWER_MS: u64 = 2_000;
 const GROUPS_MAX: usize = 8;
 
 /// A partition with cold records.
-struct ColdRecords {
+pub(super) struct ColdRecords {
     archive: u64,
     group: u64,
     /// Whether each such partition has a replica with all its records.
@@ -77,7 +77,7 @@ impl Archiver {
     }
 
     /// Returns a group with cold records, `except` in one archive. A majority of each must answer.
-    async fn cold_group(
+    pub(super) async fn cold_group(
         &self,
         meta: &MetadataState,
         except: u64,

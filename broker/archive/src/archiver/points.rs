@@ -217,6 +217,7 @@ impl Archiver {
             return Ok((last, None));
         }
 
+        self.leave_earlier_url(meta).await;
         let claim = self.claim_next(archive, meta, &newest).await?;
         let mut parent = newest.point.clone().filter(|point| point.archive == archive);
         if let Some(first) = parent.as_mut().filter(|parent| parent.recovery_term > 0) {

@@ -4,7 +4,9 @@
 use super::copying::Copied;
 use super::ownership::Newest;
 use super::{Archiver, Event, ObjectKind};
-use crate::format::{GroupRecord, ObjectWriter, Point, ROOT, point_key, standby_key};
+use crate::format::{
+    GroupRecord, ObjectWriter, Point, ROOT, departure_key, point_key, standby_key,
+};
 use crate::{Archive, ArchiveError};
 use std::sync::Arc;
 use weir_core::ids::METADATA_GROUP;
@@ -103,8 +105,9 @@ impl Archiver {
         known: &mut Following,
     ) -> Result<Option<u64>, ArchiveError> {
         known.forget_outdated(self.settings.interval_ms, self.host.now_ms());
-        if std::mem::take(&mut known.is_well) {
-            let source = standby.source.as_ref().unwrap_or(&self.archive);
+        let source = standby.source.as_ref().unwrap_or(&self.archive);
+        let was_well = std::mem::take(&mut known.is_well);
+        if was_well {
             let Some(next) = source.find_point(known.source.number + 1).await? else {
                 known.is_well = true;
                 return Ok(None);
@@ -133,13 +136,27 @@ impl Archiver {
                 None => known.recent.insert(self.read_source(meta, &newest).await?),
             };
             self.check_recovery(meta, recent, &newest)?;
+            if !was_well {
+                source.check_not_left(&newest).await?;
+            }
             known.is_well = true;
             return Ok(None);
         };
-        if standby.replaces.is_none() && newest.owner() != meta.cluster_id {
-            self.check_rehearsal(meta).await?;
+        let may_be_shared = newest.owner() != meta.cluster_id
+            && !self.archive.has(&standby_key(&meta.cluster_id)).await?;
+        if may_be_shared && standby.replaces.is_none() {
+            return Err(refused(
+                "this cluster has not begun the copy at its url, so another one may use it; give a \
+                 rehearsal an empty url",
+            ));
         }
         let chosen = self.choose(&self.archive, promotion, &newest).await?;
+
+        // The replaced cluster may write to this very bucket, and looks only for its next number.
+        if may_be_shared && standby.source.is_some() && newest.replaced_by.is_empty() {
+            self.check_point(meta, &chosen).await?;
+            known.own = self.fence(&self.archive, meta, &known.own).await?.into();
+        }
 
         // Only a listing finds the point if its creation seems to fail.
         let last = std::mem::take(&mut known.own).number;
@@ -151,15 +168,10 @@ impl Archiver {
         self.finish_promotion(&first).await
     }
 
-    /// A rehearsal names no cluster that it may stop, so no other may use its bucket.
-    async fn check_rehearsal(&self, meta: &MetadataState) -> Result<(), ArchiveError> {
-        if self.archive.has(&standby_key(&meta.cluster_id)).await? {
-            return Ok(());
-        }
-        Err(refused(
-            "this cluster has not begun the copy at its url, so another one may use it; give a \
-             rehearsal an empty url",
-        ))
+    /// Fails unless this cluster can continue a point of its own bucket.
+    async fn check_point(&self, meta: &MetadataState, point: &Point) -> Result<(), ArchiveError> {
+        let recovered = self.read_source(meta, point).await?;
+        self.check_recovery(meta, &recovered, point)
     }
 
     async fn finish_promotion(&self, own: &Point) -> Result<Option<u64>, ArchiveError> {
@@ -231,6 +243,13 @@ impl Archiver {
 
         let Some(promotion) = standby.promotion else { return Ok(()) };
         check_replaced(standby, meta, &newest)?;
+        match source.check_not_left(&newest).await {
+            // A person has chosen this point. Without a fence, the status says so afterwards.
+            Err(ArchiveError::Refused(_)) if matches!(promotion, Promotion::Point(_)) => {
+                return Ok(());
+            }
+            checked => checked?,
+        }
         if standby.replaces.is_none() || newest.owner() == meta.cluster_id {
             return Ok(());
         }
@@ -238,8 +257,7 @@ impl Archiver {
         if standby.source.is_some() {
             self.complete_copy(source, &chosen).await?;
         }
-        let recovered = self.read_source(meta, &chosen).await?;
-        self.check_recovery(meta, &recovered, &chosen)?;
+        self.check_point(meta, &chosen).await?;
 
         // A running source has gone on meanwhile.
         if promotion != Promotion::Final {
@@ -426,7 +444,14 @@ impl Archiver {
         let checking = || "the source has not answered yet".to_owned();
         self.shared.lock().unfenced.get_or_insert_with(checking);
         let newest = self.find_newest(source, &Newest::default()).await?;
-        if newest.point.as_ref().ok_or_else(no_point)?.owner() == replaced {
+        let last = newest.point.as_deref().ok_or_else(no_point)?;
+        if source.has(&departure_key(last)).await? {
+            return Err(refused(
+                "it has left the source, so it cannot be fenced; remove the section standby once it \
+                 has stopped",
+            ));
+        }
+        if last.owner() == replaced {
             self.fence(source, &meta, &newest).await?;
         }
         Ok(true)

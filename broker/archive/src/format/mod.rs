@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `archive` | [`Root`] |
 //! | `standbys/CLUSTER` | the same, from the standby that has begun this copy; version 0.3.0 writes none |
+//! | `departures/TOKEN` | the same, from a cluster that has left after the point with this token; version 0.3.0 writes none |
 //! | `points/NUMBER` | [`Point`] |
 //! | `journals/NUMBER-RANDOM` | [`Piece`]s |
 //! | `segments/GROUP/NAME` | [`Block`]s, then a [`Footer`] |
@@ -18,7 +19,8 @@ mod segment;
 
 pub use journal::{JOURNALS, JournalName, Piece, PiecePlace, StoredEntry};
 pub use point::{
-    GroupRecord, POINTS, Point, PointMark, ROOT, Root, point_key, point_number, standby_key,
+    GroupRecord, POINTS, Point, PointMark, ROOT, Root, departure_key, point_key, point_number,
+    standby_key,
 };
 pub use segment::{Block, BlockPlace, Footer, SEGMENTS, SegmentWriter, segment_key, segment_of};
 

@@ -26,6 +26,11 @@ pub fn standby_key(cluster_id: &str) -> String {
     format!("standbys/{cluster_id}")
 }
 
+/// Returns the key with which a cluster says that it writes nothing here after this point.
+pub fn departure_key(last: &Point) -> String {
+    format!("departures/{:016x}", last.token)
+}
+
 /// Key of a point.
 pub fn point_key(number: u64) -> String {
     format!("{POINTS}/{number:020}")

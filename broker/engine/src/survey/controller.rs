@@ -32,15 +32,19 @@ impl Survey {
         self.ask_controller(Question::CancelMove(request)).await?.version.ok_or_else(no_controller)
     }
 
-    /// Fetches the controller's status of the archive, while the settings have one.
+    /// Fetches the controller's status of the archive, if the cluster has or has had one.
     pub(crate) async fn follow_archive(self) {
         let view = &self.engine.view;
-        let mut settings = self.engine.settings.clone();
+        let settings = &self.engine.settings;
         let can_answer =
             |id| view.metadata().broker(id).is_some_and(|b| b.supported_level() >= LEVEL_ARCHIVE);
 
-        while settings.wait_for(|settings| settings.archive_url.is_some()).await.is_ok() {
-            if let Some(id) = view.controller().filter(|id| *id != view.broker && can_answer(*id))
+        loop {
+            let has_archive =
+                settings.borrow().archive_url.is_some() || view.metadata().archive().is_some();
+            if has_archive
+                && let Some(id) =
+                    view.controller().filter(|id| *id != view.broker && can_answer(*id))
                 && let Ok(answer) = self.ask(id, Question::Archive).await
             {
                 self.engine.archive.set_reported(id, answer.archive);

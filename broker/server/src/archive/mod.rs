@@ -135,16 +135,18 @@ async fn run(engine: &Engine, archive: &Archive, standby: Option<&settings::Stan
     engine.metrics.archive.set_interval(Some(settings.interval_ms));
 
     let standby = standby.map(|standby| standby_of(engine, archive, standby));
-    let own = bucket::open_lazily(&url, Credentials::Own, engine.metrics.clone());
-    let host = Arc::new(EngineHost(engine.clone()));
-    let archiver = Arc::new(Archiver::new(host, own, settings).with_role(standby, archive.demoted));
+    let metrics = engine.metrics.clone();
+    let open = move |url: &str| bucket::open_lazily(url, Credentials::Own, metrics.clone());
+    let archiver = Archiver::new(Arc::new(EngineHost(engine.clone())), open(&url), settings);
+    let archiver = archiver.with_role(standby, archive.demoted).with_opener(Box::new(open));
+    let archiver = Arc::new(archiver);
     let hook: Arc<dyn ArchiveHook> = Arc::new(Hook { archiver: archiver.clone(), url });
     engine.archive.set(&hook);
 
     tokio::join!(archiver.run(), log_states(engine));
 }
 
-/// A cluster that has had an archive still asks it before a replica with old records is deleted.
+/// A cluster that has had an archive may still need it for old records, and may be fenced or demoted.
 async fn guard_cold_records(engine: &Engine) {
     let mut metadata = engine.view.metadata.subscribe();
     let url_in = |meta: watch::Ref<'_, Arc<Metadata>>| Some(meta.archive()?.url.clone());

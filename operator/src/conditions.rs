@@ -90,17 +90,22 @@ pub fn merge(
             ConditionUpdate { holds: true, .. } => "True",
             _ => "False",
         };
-        let old = before.iter().find(|c| c.type_ == update.kind && c.status == status);
         Condition {
             type_: update.kind.to_owned(),
             status: status.to_owned(),
             reason: update.reason.name().to_owned(),
             message: update.message,
             observed_generation: generation,
-            last_transition_time: old.map_or(Time(now), |c| c.last_transition_time.clone()),
+            last_transition_time: transition_time(before, update.kind, status, now),
         }
     });
     merged.collect()
+}
+
+/// Returns the time since which a condition has had this status.
+pub fn transition_time(before: &[Condition], kind: &str, status: &str, now: Timestamp) -> Time {
+    let old = before.iter().find(|c| c.type_ == kind && c.status == status);
+    old.map_or(Time(now), |c| c.last_transition_time.clone())
 }
 
 /// Same as [`merge`], but conditions without an update are kept. It is used while the state of the

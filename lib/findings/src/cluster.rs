@@ -6,6 +6,11 @@ use crate::words::{counted, listed};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_proto::v1::{self, ArchiveState};
 
+/// The reason for a state that the caller may not see.
+pub const NO_GRANT: &str = "NoGrant";
+/// The only reason that comes and goes with the load.
+pub const PUBLISHERS_SLOWED: &str = "PublishersSlowed";
+
 /// Age of the newest exact point from which an archive that is not current is a warning.
 const ARCHIVE_LATE_MS: u64 = 5 * 60_000;
 
@@ -15,7 +20,7 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
     let Some(metadata_group) = &survey.metadata.metadata_group else {
         return vec![Finding {
             severity: Severity::Warning,
-            reason: "NoGrant",
+            reason: NO_GRANT,
             subject: Subject::Cluster,
             cause: "its state is hidden, because you have no grant".to_owned(),
             remedy: "ask for an AccessPolicy; `weir whoami` prints your name".to_owned(),
@@ -211,7 +216,7 @@ fn of_partitions(survey: &Survey) -> Vec<Finding> {
     );
     check(
         Severity::Warning,
-        "PublishersSlowed",
+        PUBLISHERS_SLOWED,
         &|p| survey.status(p).is_some_and(|status| status.slowed_percent > 0),
         "publishers are slowed for a replica that is far behind",
         "if it lasts, give that broker a faster disk or network",

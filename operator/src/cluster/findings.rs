@@ -3,13 +3,14 @@
 
 use super::kstatus;
 use crate::brokers::ClusterSnapshot;
+use crate::conditions::transition_time;
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
 use weir_crds::StreamClusterStatus;
 use weir_crds::cluster::findings::Finding as ShownFinding;
 use weir_findings::survey::Survey;
-use weir_findings::{Finding, Severity, Subject, of_cluster};
+use weir_findings::{Finding, NO_GRANT, PUBLISHERS_SLOWED, Severity, Subject, of_cluster};
 use weir_proto::v1;
 
 /// Earlier versions of `kubectl weir status` take an unknown condition that is true for a fault.
@@ -19,8 +20,6 @@ const FINDINGS_MAX: usize = 20;
 /// Each write of the status reconciles the cluster and its resources again, so a finding whose
 /// figures change is written at this interval.
 const REFRESH_SECONDS: i64 = 60;
-/// This reason comes and goes with the load, so it stays for that interval.
-const FOLLOWS_TRAFFIC: &str = "PublishersSlowed";
 
 /// What the operator has seen of the brokers.
 #[derive(Clone, Copy)]
@@ -44,12 +43,13 @@ pub(super) fn report(
         Observation::Silence(why) => vec![unreachable(why)],
         Observation::Nothing => Vec::new(),
     };
-    let is_trouble = |at: &Finding| at.severity != Severity::Note && at.reason != "NoGrant";
+    let is_trouble = |at: &Finding| at.severity != Severity::Note && at.reason != NO_GRANT;
     let mut findings =
         Vec::from_iter(found.into_iter().filter(is_trouble).map(|at| shown(at, now)));
 
-    let lingers = |old: &&ShownFinding| old.reason == FOLLOWS_TRAFFIC && is_recent(old, now);
-    if findings.iter().all(|finding| finding.reason != FOLLOWS_TRAFFIC) {
+    // It comes and goes with the load, so it stays for one interval.
+    let lingers = |old: &&ShownFinding| old.reason == PUBLISHERS_SLOWED && is_recent(old, now);
+    if findings.iter().all(|finding| finding.reason != PUBLISHERS_SLOWED) {
         findings.extend(before.findings.iter().filter(lingers).cloned());
     }
 
@@ -170,14 +170,13 @@ fn condition(
         None => ("Unknown", "NotObserved", "the operator does not ask the brokers".to_owned()),
     };
 
-    let old = before.conditions.iter().find(|old| old.type_ == CONDITION && old.status == value);
     Condition {
         type_: CONDITION.to_owned(),
         status: value.to_owned(),
         reason: reason.to_owned(),
         message,
         observed_generation: status.observed_generation,
-        last_transition_time: old.map_or(Time(now), |old| old.last_transition_time.clone()),
+        last_transition_time: transition_time(&before.conditions, CONDITION, value, now),
     }
 }
 

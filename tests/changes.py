@@ -151,6 +151,8 @@ def reach_of_data(crates: list[Crate], file: str, reach: Reach) -> None:
     path = Path(file)
     folders = [folder for folder in path.parents if len(folder.parts) >= 2]
     names = [re.escape(path.name), *(re.escape("/".join(folder.parts[-2:])) + '/?["{]' for folder in folders)]
+    if file == "docs/runbook.md":
+        names.append(r"\brunbook\(")  # the harness reads it for them
     pattern = "|".join(names)
 
     reach.modules |= modules_naming(crates, pattern)

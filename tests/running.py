@@ -9,7 +9,10 @@ from pathlib import Path
 from typing import Any
 
 # With another value than a positive whole number, a test could pass without doing anything.
-COUNTS = ("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS")
+COUNTS = (
+    *("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS"),
+    *(f"{kind}_RUNS" for kind in ("ARCHIVE", "BALANCE", "DAMAGE", "MISTAKE", "PROMOTION", "TRANSACTION")),
+)
 
 
 def check_counts(variables: Mapping[str, str]) -> None:

@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from changes import ROOT, changed_files, git, is_below
-from running import check_counts, interrupt_at_signals, read_record
+from running import COUNTS, check_counts, interrupt_at_signals, read_record
 
 RESULTS = Path(os.environ.get("WEIR_CACHE", Path.home() / ".cache/weir")) / "suites"
 PAGE = ROOT / "docs/internals/testing.md"
@@ -32,7 +32,8 @@ TEST_CLUSTER = ("e2e/run.sh", "e2e/src", "e2e/cluster")
 # A run with one of these variables is not the whole suite as planned, so its result is not kept.
 VARIATIONS = (
     *("ONLY", "FILES", "SUITE", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST"),
-    *("SEED", "MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
+    *COUNTS,
+    *("SEED", "MISTAKES", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
     *("WEIR_SHARDS", "PROGRAM", "DRAIN_SECONDS"),
 )
 # These targets of the Makefile depend on the sources. The others install tools.

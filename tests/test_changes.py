@@ -70,6 +70,7 @@ class Reach(unittest.TestCase):
     def test_a_page_or_a_fixture_reaches_the_tests_that_read_it(self):
         self.assertIn("weir-operator", reach("docs/reference/configuration.md").crates)
         self.assertIn(("system", "stored"), reach("tests/released/stored/0.2.0.json").modules)
+        self.assertIn(("system", "remedies"), reach("docs/runbook.md").modules)
         self.assertIn("weir-fuzz", reach("lib/backup/tests/format-1.backup").crates)
         self.assertEqual(further_stages("docs/concepts.md"), set())
 

@@ -4,6 +4,7 @@ import unittest
 
 from running import check_counts
 from suites import (
+    VARIATIONS,
     Result,
     Suite,
     affected_by,
@@ -77,6 +78,10 @@ class Budget(unittest.TestCase):
 
 class Table(unittest.TestCase):
     SUITES = with_all_paths(load())
+
+    def test_no_short_part_is_recorded_as_its_suite(self):
+        for whole in filter(lambda suite: suite.short, self.SUITES):
+            self.assertTrue(set(whole.short_part([]).variables) & set(VARIATIONS), whole.name)
 
     def affected(self, file):
         return {suite.name for suite in affected_by(self.SUITES, [file])}

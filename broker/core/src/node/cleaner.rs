@@ -82,8 +82,8 @@ fn may_regain_replica(leader: &Replica, meta: &MetadataState) -> bool {
     let Some(group) = meta.assignment(leader.id()).filter(|_| is_current) else { return true };
 
     let staying = group.replicas.iter().filter(|replica| !group.is_joining(replica));
-    let sources = group.sources().filter(|_| group.move_reason().may_be_cancelled());
-    staying.chain(sources).any(|replica| members.get(replica.id).is_none())
+    // A move that cannot be cancelled may get another target, and another reason with it.
+    staying.chain(group.sources()).any(|replica| members.get(replica.id).is_none())
 }
 
 impl Cleaner {

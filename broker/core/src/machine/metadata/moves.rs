@@ -156,7 +156,13 @@ fn taken_back(
         _ => None,
     }?;
     let are_active = former.iter().all(|broker| situation.is_active(*broker));
-    (are_active && group.sources().all(may_stay)).then_some(former)
+    (are_active && group.sources().all(may_stay) && has_one_version(situation.meta))
+        .then_some(former)
+}
+
+/// A leader of version 0.3.0 removes tombstones that the sources of such moves would need.
+fn has_one_version(meta: &MetadataState) -> bool {
+    BTreeSet::from_iter(meta.running_brokers().map(|broker| &broker.version)).len() == 1
 }
 
 /// Once the drain is cancelled, all these brokers are active.

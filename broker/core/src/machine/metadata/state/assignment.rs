@@ -62,11 +62,6 @@ impl MoveReason {
         self < Self::Disk
     }
 
-    /// Returns true if an administrator or the controller may bring back the sources of such a move.
-    pub(crate) fn may_be_cancelled(self) -> bool {
-        !self.is_required() || matches!(self, Self::Drain | Self::Replicas)
-    }
-
     /// Returns true for the decisions of an administrator.
     pub(crate) fn is_manual(self) -> bool {
         matches!(self, Self::Manual | Self::Cancelled)

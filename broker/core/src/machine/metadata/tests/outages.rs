@@ -332,6 +332,10 @@ fn a_reduction_is_taken_back_with_the_same_replicas() {
     cluster.apply_topic("t", 1, 1);
     cluster.begin_changes();
     cluster.apply_topic("t", 1, 3);
+    cluster.state.brokers.get_mut(&1).unwrap().version = "0.3.0".into();
+    assert_eq!(cluster.begin_changes(), 0);
+
+    cluster.state.brokers.get_mut(&1).unwrap().version.clear();
     cluster.begin_changes();
     assert_eq!(ids(&cluster), before);
 }

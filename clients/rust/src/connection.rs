@@ -208,7 +208,7 @@ impl Client {
 
     /// Requests the metadata from the brokers, one shortly after the other, and uses the first
     /// valid answer. A broker that is not available therefore causes no delay, except that the first
-    /// request waits up to 0.7 s for each seed, in order to refuse those of different clusters.
+    /// request waits up to 0.7 s for seeds that no broker advertises, and refuses those of other clusters.
     pub async fn refresh(&self) -> Result<Arc<Cluster>, Error> {
         let (address, metadata) = self.first_answer(&v1::GetMetadataRequest::default()).await?;
         let cluster = Arc::new(Cluster { metadata });

@@ -4,12 +4,12 @@ use super::routes::routes_request;
 use super::{ANSWER_WITHIN, Client};
 use crate::cluster::Cluster;
 use crate::error::Error;
-use crate::transport::response_of;
+use crate::transport::{Scheme, response_of};
 use futures::future::join_all;
 use weir_proto::v1::{self, metadata_client::MetadataClient};
 
 impl Client {
-    /// Compares the first answer of a cluster with those of the other seeds. One that hangs delays it.
+    /// Compares the first answer of a cluster with those of the seeds that it does not name.
     pub(super) async fn check_seeds(
         &self,
         address: &str,
@@ -21,7 +21,11 @@ impl Client {
             return Ok(());
         }
 
-        let others = self.0.seeds.iter().filter(|seed| *seed != address);
+        let is_named = |seed: &str| {
+            let (_, seed) = Scheme::split(seed);
+            answer.brokers.iter().any(|broker| broker.client_address == seed)
+        };
+        let others = self.0.seeds.iter().filter(|seed| *seed != address && !is_named(seed));
         let asked = others.map(async |seed| Some((seed, self.cluster_at(seed).await?)));
         match join_all(asked).await.into_iter().flatten().find(|(_, other)| other != id) {
             None => Ok(()),

@@ -560,6 +560,7 @@ async fn only_a_named_point_is_promoted_from_an_archive_that_its_cluster_has_lef
         source.publish(0).await;
         standby.catches_up_with(&source).await;
 
+        later.disconnect();
         match has_new_url {
             true => write_settings(source.folder.path(), &later.url(), json!({})),
             false => source.remove_archive(),
@@ -570,6 +571,14 @@ async fn only_a_named_point_is_promoted_from_an_archive_that_its_cluster_has_lef
 
         standby.promote(&source, "exact", Some(&source.id));
         let advice = standby.refuses_promotion("has left the source").await.message;
+
+        earlier.disconnect();
+        standby.configure(json!({"standby": {"source": {"url": source.url}}}));
+        has_state(&standby.client, ArchiveState::BucketUnreachable).await;
+        standby.promote(&source, "latest", Some(&source.id));
+        standby.refuses_promotion("has left the source").await;
+
+        earlier.connect();
         standby.promote(&source, advice.rsplit(' ').next().unwrap(), Some(&source.id));
         standby.serves().await;
         assert_eq!(standby.numbers().await, [0]);

@@ -14,65 +14,114 @@ use weir_core::shards::FIRST_SHARD;
 const MARK_MS: u64 = 5_000;
 /// Time between two checks of a removed archive.
 const CHECK_MS: u64 = 5_000;
+/// Attempts of one process to mark a removed archive, whose bucket may be gone for good.
+const MARKS_MAX: u32 = 60;
+
+/// A mark is found by its key alone.
+fn mark_after(last: &Point) -> ObjectWriter {
+    let root = Root { id: last.archive, cluster_id: last.cluster_id.clone() };
+    ObjectWriter::of(departure_key(last), &root)
+}
 
 impl Archive {
-    /// Refuses the newest point of an archive that its cluster has left.
+    /// Returns true if the cluster has left after this point, or before the fence that it is.
+    pub(super) async fn was_left(&self, newest: &Point) -> Result<bool, ArchiveError> {
+        let fenced = match newest.replaced_by.is_empty() {
+            true => None,
+            false => self.find_point(newest.parent).await?,
+        };
+        self.has(&departure_key(fenced.as_ref().unwrap_or(newest))).await
+    }
+}
+
+/// The standby.
+impl Archiver {
+    /// Returns true if the source has a mark. The own bucket keeps it, since the source may be deleted.
+    pub(super) async fn copy_mark(
+        &self,
+        source: &Archive,
+        newest: &Point,
+    ) -> Result<bool, ArchiveError> {
+        let key = departure_key(newest);
+        let is_marked = source.has(&key).await?;
+        if is_marked && !self.archive.has(&key).await? {
+            self.archive.create(mark_after(newest)).await?;
+        }
+        Ok(is_marked)
+    }
+
+    /// Refuses the newest copy of an archive that its cluster has left.
     pub(super) async fn check_not_left(&self, newest: &Point) -> Result<(), ArchiveError> {
-        if !self.has(&departure_key(newest)).await? {
+        if !self.archive.has(&departure_key(newest)).await? {
             return Ok(());
         }
 
-        let Point { cluster_id, number, .. } = newest;
+        let number = newest.newest_exact.map_or(newest.number, |exact| exact.number);
         Err(ArchiveError::Refused(format!(
-            "the cluster {cluster_id} has left the source, which lacks its later records and cannot \
-             fence it; use its present archive, or stop it and promote {number}"
+            "the cluster {} has left the source, which lacks its later records and cannot fence it; \
+             use its present archive, or stop it and promote a point by its number, such as {number}",
+            newest.cluster_id
         )))
     }
 }
 
+/// The cluster that leaves.
 impl Archiver {
     /// Marks the archive of the last claim, if the settings have another URL.
     pub(super) async fn leave_earlier_url(&self, meta: &MetadataState) {
-        let earlier = meta.archive().filter(|claim| claim.url != self.settings.url);
+        let earlier = self.unmarked_claim(meta).filter(|claim| claim.url != self.settings.url);
         if let Some((claim, open)) = earlier.zip(self.opener.as_ref()) {
-            self.leave(&open(&claim.url), meta).await;
+            self.leave(&open(&claim.url), claim, meta).await;
         }
     }
 
-    /// Returns false if the bucket has failed.
-    async fn leave(&self, archive: &Archive, meta: &MetadataState) -> bool {
+    /// A cluster that refuses clients has no later records, and needs no mark.
+    fn unmarked_claim<'a>(&self, meta: &'a MetadataState) -> Option<&'a ArchiveClaim> {
+        let marked = self.shared.lock().marked_token;
+        meta.archive().filter(|claim| marked != Some(claim.token) && !meta.refuses_clients())
+    }
+
+    async fn leave(&self, archive: &Archive, claim: &ArchiveClaim, meta: &MetadataState) {
         let late = || Err(ArchiveError::Bucket("the bucket does not answer".to_owned()));
         let marked = self.host.within(MARK_MS, self.mark_left(archive, meta)).await;
 
-        let Err(error) = marked.unwrap_or_else(late) else { return true };
-        self.host.report(Event::Failed("mark the earlier archive as left", error));
-        false
+        match marked.unwrap_or_else(late) {
+            Ok(()) => self.shared.lock().marked_token = Some(claim.token),
+            Err(error) => {
+                self.host.report(Event::Failed("mark the earlier archive as left", error))
+            }
+        }
     }
 
-    /// A cluster that refuses clients has no later records.
     async fn mark_left(&self, archive: &Archive, meta: &MetadataState) -> Result<(), ArchiveError> {
-        if meta.refuses_clients() {
-            return Ok(());
+        let newest = self.find_newest(archive, &Newest::default()).await?;
+        if let Some(last) = newest.point.as_deref().filter(|_| newest.is_own(meta)) {
+            archive.create(mark_after(last)).await?;
         }
 
-        let newest = self.find_newest(archive, &Newest::default()).await?;
-        let Some(last) = newest.point.as_deref().filter(|_| newest.is_own(meta)) else {
-            return Ok(());
-        };
-
-        let mark = Root { id: last.archive, cluster_id: meta.cluster_id.clone() };
-        archive.create(ObjectWriter::of(departure_key(last), &mark)).await.map(drop)
+        // That promotion may be long past, so it does not stop this cluster.
+        if let Some(successor) = newest.successor(meta) {
+            let text =
+                format!("the cluster {successor} was promoted from it, and may serve as well");
+            self.host
+                .report(Event::Failed("mark the earlier archive", ArchiveError::Refused(text)));
+        }
+        Ok(())
     }
 
     /// Gives the controller a status only while a removed archive is a cause of trouble. Never returns.
     pub(super) async fn watch_removed(&self) {
-        let mut is_marked = false;
+        let (mut marks, mut unneeded_token) = (0, None);
         loop {
             let office = self.host.in_shard(FIRST_SHARD, |node| Office::of(node)).await;
             let mut status = None;
             if let Ok(Some(Office { meta, .. })) = office {
-                is_marked = is_marked || self.leave(&self.archive, &meta).await;
-                status = self.trouble_with_removed(&meta).await.map(|error| {
+                if let Some(claim) = self.unmarked_claim(&meta).filter(|_| marks < MARKS_MAX) {
+                    marks += 1;
+                    self.leave(&self.archive, claim, &meta).await;
+                }
+
+                status = self.trouble_with_removed(&meta, &mut unneeded_token).await.map(|error| {
                     let mut tracker = Tracker::new(self.host.now_ms());
                     tracker.role = Role::of(&meta, false);
                     tracker.failed(error);
@@ -85,8 +134,13 @@ impl Archiver {
         }
     }
 
-    async fn trouble_with_removed(&self, meta: &MetadataState) -> Option<ArchiveError> {
-        let &ArchiveClaim { archive, is_replaced, is_demoted, .. } = meta.archive()?;
+    /// `unneeded_token` remembers the claim after which no record was cold any more.
+    async fn trouble_with_removed(
+        &self,
+        meta: &MetadataState,
+        unneeded_token: &mut Option<u64>,
+    ) -> Option<ArchiveError> {
+        let &ArchiveClaim { archive, token, is_replaced, is_demoted, .. } = meta.archive()?;
         if is_replaced {
             return Some(ArchiveError::Replaced("that was promoted".to_owned()));
         }
@@ -96,8 +150,11 @@ impl Archiver {
             return Some(ArchiveError::Unsuitable(text.to_owned()));
         }
 
-        // A cluster that needs nothing of the bucket makes no request.
-        self.cold_group(meta, 0).await.ok()??;
+        if *unneeded_token == Some(token) || self.cold_group(meta, 0).await.ok()?.is_none() {
+            *unneeded_token = Some(token);
+            return None;
+        }
+
         let needed = "it is not in the settings, but old records are still read from it";
         let root = self.host.within(CHECK_MS, self.archive.root()).await;
         match root {

@@ -100,6 +100,8 @@ struct Shared {
     pause_limits: Option<PointLimits>,
     /// Why the cluster that this one has replaced may not know that.
     unfenced: Option<String>,
+    /// Token of the claim whose archive this broker has marked as left.
+    marked_token: Option<u64>,
     /// The newest point after an accepted loss, and the monotonic time at which it was found.
     watched: Option<(u64, u64)>,
 }

@@ -30,7 +30,7 @@ impl From<Arc<Point>> for Newest {
 
 impl Newest {
     /// Returns the id of a promoted cluster that has taken the archive from this one.
-    fn successor(&self, meta: &MetadataState) -> Option<&str> {
+    pub(super) fn successor(&self, meta: &MetadataState) -> Option<&str> {
         self.point.as_deref().map(Point::owner).filter(|owner| *owner != meta.cluster_id)
     }
 

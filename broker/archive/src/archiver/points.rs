@@ -207,6 +207,7 @@ impl Archiver {
         }
 
         self.check_not_replaced(meta).await?;
+        self.leave_earlier_url(meta).await;
         let archive = self.own_archive(meta).await?;
         let known = self.shared.lock().newest.clone().filter(|point| point.archive == archive);
         let known = known.map(Newest::from).unwrap_or_default();
@@ -217,7 +218,6 @@ impl Archiver {
             return Ok((last, None));
         }
 
-        self.leave_earlier_url(meta).await;
         let claim = self.claim_next(archive, meta, &newest).await?;
         let mut parent = newest.point.clone().filter(|point| point.archive == archive);
         if let Some(first) = parent.as_mut().filter(|parent| parent.recovery_term > 0) {

@@ -4,9 +4,7 @@
 use super::copying::Copied;
 use super::ownership::Newest;
 use super::{Archiver, Event, ObjectKind};
-use crate::format::{
-    GroupRecord, ObjectWriter, Point, ROOT, departure_key, point_key, standby_key,
-};
+use crate::format::{GroupRecord, ObjectWriter, Point, ROOT, point_key, standby_key};
 use crate::{Archive, ArchiveError};
 use std::sync::Arc;
 use weir_core::ids::METADATA_GROUP;
@@ -67,6 +65,8 @@ pub(super) struct Following {
     advanced_ms: u64,
     /// Whether the last round has found nothing wrong.
     is_well: bool,
+    /// Whether this round has begun without a new point, which a source that was left does not get.
+    is_quiet: bool,
     /// The doubts after which the own bucket had all objects.
     settled_doubts: Option<u64>,
 }
@@ -105,9 +105,9 @@ impl Archiver {
         known: &mut Following,
     ) -> Result<Option<u64>, ArchiveError> {
         known.forget_outdated(self.settings.interval_ms, self.host.now_ms());
-        let source = standby.source.as_ref().unwrap_or(&self.archive);
-        let was_well = std::mem::take(&mut known.is_well);
-        if was_well {
+        known.is_quiet = !std::mem::take(&mut known.is_well);
+        if !known.is_quiet {
+            let source = standby.source.as_ref().unwrap_or(&self.archive);
             let Some(next) = source.find_point(known.source.number + 1).await? else {
                 known.is_well = true;
                 return Ok(None);
@@ -129,6 +129,10 @@ impl Archiver {
 
         self.reach_source(standby, meta, known).await?;
         let newest = known.own.point.clone().expect("a point was copied");
+        if known.is_quiet && !matches!(standby.promotion, Some(Promotion::Point(_))) {
+            self.check_not_left(&newest).await?;
+        }
+
         let Some(promotion) = standby.promotion else {
             // The status names an obstacle before the day on which the standby is needed.
             let recent = match &known.recent {
@@ -136,9 +140,6 @@ impl Archiver {
                 None => known.recent.insert(self.read_source(meta, &newest).await?),
             };
             self.check_recovery(meta, recent, &newest)?;
-            if !was_well {
-                source.check_not_left(&newest).await?;
-            }
             known.is_well = true;
             return Ok(None);
         };
@@ -235,21 +236,17 @@ impl Archiver {
         if standby.source.is_some() && known.own.point.is_none() {
             self.copy_root(source, meta).await?;
         }
-        self.copy_newest(standby, newest.clone(), known).await?;
+        self.copy_newest(standby, meta, newest.clone(), known).await?;
         if may_lack_objects && standby.source.is_some() {
             self.complete_copy(source, &newest).await?;
         }
         known.settled_doubts = doubts;
+        if known.is_quiet {
+            self.copy_mark(source, &newest).await?;
+        }
 
         let Some(promotion) = standby.promotion else { return Ok(()) };
         check_replaced(standby, meta, &newest)?;
-        match source.check_not_left(&newest).await {
-            // A person has chosen this point. Without a fence, the status says so afterwards.
-            Err(ArchiveError::Refused(_)) if matches!(promotion, Promotion::Point(_)) => {
-                return Ok(());
-            }
-            checked => checked?,
-        }
         if standby.replaces.is_none() || newest.owner() == meta.cluster_id {
             return Ok(());
         }
@@ -262,10 +259,13 @@ impl Archiver {
         // A running source has gone on meanwhile.
         if promotion != Promotion::Final {
             known.source = self.find_newest(source, &known.source).await?;
-            let newest = known.source.point.as_deref().ok_or_else(no_point)?;
-            check_replaced(standby, meta, newest)?;
+            let newest = known.source.point.clone().ok_or_else(no_point)?;
+            check_replaced(standby, meta, &newest)?;
+            if self.copy_mark(source, &newest).await? {
+                return self.copy_newest(standby, meta, newest, known).await;
+            }
             if promotion == Promotion::Exact {
-                self.choose(source, promotion, newest).await?;
+                self.choose(source, promotion, &newest).await?;
             }
         }
         let may_be_late = standby.source.is_some() && promotion != Promotion::Final;
@@ -274,7 +274,7 @@ impl Archiver {
             fence => fence?,
         };
         known.source = fence.clone().into();
-        self.copy_newest(standby, fence, known).await
+        self.copy_newest(standby, meta, fence, known).await
     }
 
     /// Refuses an exact point that lacks much more than an interval. That choice is a person's.
@@ -335,6 +335,7 @@ impl Archiver {
     async fn copy_newest(
         &self,
         standby: &Standby,
+        meta: &MetadataState,
         newest: Arc<Point>,
         known: &mut Following,
     ) -> Result<(), ArchiveError> {
@@ -363,7 +364,10 @@ impl Archiver {
             known.own = point.into();
         }
 
-        if known.own.point.as_ref().is_none_or(|own| own.token != newest.token) {
+        // An interrupted promotion may have put its fence into the own bucket.
+        let is_later =
+            |own: &Point| own.token != newest.token && own.replaced_by != meta.cluster_id;
+        if known.own.point.as_deref().is_none_or(is_later) {
             let text = "the own bucket has later numbers than the source; waiting for its points";
             return Err(ArchiveError::Interrupted(text.to_owned()));
         }
@@ -445,7 +449,7 @@ impl Archiver {
         self.shared.lock().unfenced.get_or_insert_with(checking);
         let newest = self.find_newest(source, &Newest::default()).await?;
         let last = newest.point.as_deref().ok_or_else(no_point)?;
-        if source.has(&departure_key(last)).await? {
+        if source.was_left(last).await? {
             return Err(refused(
                 "it has left the source, so it cannot be fenced; remove the section standby once it \
                  has stopped",

@@ -148,6 +148,14 @@ mod tests {
         }
     }
 
+    /// Readers only look whether these objects exist.
+    #[test]
+    fn the_keys_of_marks_are_stable() {
+        let last = Point { token: 0xabc, ..Default::default() };
+        assert_eq!(departure_key(&last), "departures/0000000000000abc");
+        assert_eq!(standby_key("c"), "standbys/c");
+    }
+
     #[test]
     fn a_newer_format_is_named() {
         let (_, mut object) = root();

@@ -628,3 +628,51 @@ async fn a_promotion_with_swapped_urls_fences_the_cluster_whose_bucket_it_takes(
     assert!(!primary.accepts(1).await);
     assert_eq!(successor.numbers().await, [0]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_that_ends_with_the_fence_of_another_standby_is_not_promoted_silently() {
+    let [east, west, north] = [(); 3].map(|()| Bucket::create());
+    let old = Site::primary(1, &east).await;
+    let new = Site::standby(1, &west, &old).await;
+    let forgotten = Site::standby(1, &north, &old).await;
+    switch(&old, &new, 0).await;
+    forgotten.refuses_promotion("continues elsewhere").await;
+    drop(old);
+
+    for point in ["final", "exact"] {
+        let sections = json!({"standby": {"promote": point, "replaces": new.id}});
+        Site::start(1, &east, sections).await.refuses_promotion("continues elsewhere").await;
+    }
+
+    let advice = forgotten.refuses_promotion("continues elsewhere").await.message;
+    let point = advice.rsplit(' ').next().unwrap();
+    let standby = json!({"source": {"url": east.url()}, "promote": point, "replaces": new.id});
+    forgotten.configure(json!({"standby": standby}));
+    forgotten.serves().await;
+    status_shows(&forgotten.client, "the other one is named", |status| {
+        status.state() == ArchiveState::SourceNotFenced && status.message.contains(&new.id)
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_primary_takes_neither_the_bucket_of_its_standby_nor_that_of_a_rehearsal() {
+    let [east, west] = [(); 2].map(|()| Bucket::create());
+    let primary = Site::primary(1, &east).await;
+    let other = Site::standby(1, &west, &primary).await;
+    other.catches_up_with(&primary).await;
+
+    write_settings(primary.folder.path(), &west.url(), json!({}));
+    let is_named = |status: &ArchiveStatus| status.message.contains("the copy of a standby");
+    status_shows(&primary.client, "the standby is named", is_named).await;
+    primary.configure(json!({}));
+    other.catches_up_with(&primary).await;
+
+    other.promote(&primary, "exact", None);
+    other.serves().await;
+    write_settings(primary.folder.path(), &west.url(), json!({}));
+    has_state(&primary.client, ArchiveState::ArchiveInUse).await;
+    assert!(primary.accepts(0).await);
+    primary.configure(json!({}));
+    points_continue(&primary.client, 1).await;
+}

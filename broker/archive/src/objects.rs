@@ -21,6 +21,15 @@ pub trait Objects: Send + Sync {
     /// Returns the keys and sizes of all objects below a folder, sorted by key.
     fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>>;
 
+    /// As [`Self::list`], but it may leave out the keys up to `after`.
+    fn list_after<'a>(
+        &'a self,
+        folder: &'a str,
+        _after: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
+        self.list(folder)
+    }
+
     /// Deletes an object, if it exists.
     fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), String>>;
 }

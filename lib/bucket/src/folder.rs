@@ -95,8 +95,22 @@ impl Folder {
     /// Returns the keys and sizes of all objects below the folder `prefix`, sorted by key. The keys
     /// begin with the prefix, so they suit [`Self::get`].
     pub async fn list(&self, prefix: &str) -> Result<Vec<(String, u64)>, Failure> {
+        self.list_from(prefix, None).await
+    }
+
+    /// As [`Self::list`]. The store may leave out the keys up to `after`.
+    pub async fn list_from(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+    ) -> Result<Vec<(String, u64)>, Failure> {
         let path = self.path(prefix)?;
-        let list = |timeout| self.collect(self.objects.list(Some(&path)), timeout);
+        let after = after.map(|key| self.object_path(key)).transpose()?;
+        let objects = || match &after {
+            Some(after) => self.objects.list_with_offset(Some(&path), after),
+            None => self.objects.list(Some(&path)),
+        };
+        let list = |timeout| self.collect(objects(), timeout);
         let objects = self.retries.repeat_steps(list).await;
         let objects = objects.map_err(|failure| self.locate(failure, &path))?;
 

@@ -25,7 +25,7 @@ const COPIES_MAX: usize = 8;
 pub(super) struct Copied {
     /// Number of the point that was copied last. The names hold only while it is the newest.
     point: u64,
-    names: BTreeMap<u64, BTreeSet<SegmentName>>,
+    names: BTreeMap<u64, BTreeMap<SegmentName, Segment>>,
     /// False while a point of another generation is copied. Its logs may start earlier, and so need
     /// more of an index's segments.
     are_indexes_whole: bool,
@@ -34,9 +34,10 @@ pub(super) struct Copied {
 }
 
 impl Copied {
-    fn in_turn(&self, turn: u32) -> Option<(u64, SegmentName)> {
-        let count: usize = self.names.values().map(BTreeSet::len).sum();
-        let mut all = self.names.iter().flat_map(|(id, names)| names.iter().map(|at| (*id, *at)));
+    fn in_turn(&self, turn: u32) -> Option<(RaftGroupId, Segment)> {
+        let count: usize = self.names.values().map(BTreeMap::len).sum();
+        let groups = self.names.iter();
+        let mut all = groups.flat_map(|(id, of)| of.values().map(|at| (RaftGroupId(*id), *at)));
         all.nth((turn as usize).checked_rem(count)?)
     }
 }
@@ -65,7 +66,8 @@ impl Archiver {
             .names
             .retain(|group, _| point.groups.contains_key(group) && !rebased.contains(group));
         for (group, named) in named {
-            copied.names.entry(group).or_default().extend(named.segments.iter().map(|at| at.name));
+            let segments = named.segments.iter().map(|at| (at.name, *at));
+            copied.names.entry(group).or_default().extend(segments);
         }
 
         copied.point = point.number;
@@ -73,14 +75,50 @@ impl Archiver {
         self.upload(ObjectKind::Point, object).await
     }
 
-    /// Looks for one of the copied segments, in turn.
+    /// Reads one of the copied segments in turn, or one below that index. Returns true if it is missing.
     pub(super) async fn lacks_copy(
         &self,
+        source: &Archive,
         copied: &Copied,
         turn: u32,
     ) -> Result<bool, ArchiveError> {
-        let Some((group, name)) = copied.in_turn(turn) else { return Ok(false) };
-        Ok(!self.archive.has(&segment_key(RaftGroupId(group), name)).await?)
+        let Some((group, mut segment)) = copied.in_turn(turn) else { return Ok(false) };
+        if !self.mend_copy(source, group, &segment).await? {
+            return Ok(true);
+        }
+
+        // Retention may have removed the first segments of an index.
+        while segment.level > 0 {
+            let below = self.archive.footer(group, &segment).await?.segments;
+            let Some(at) = (self.host.random() as usize).checked_rem(below.len()) else { break };
+            segment = below[at];
+            if !self.mend_copy(source, group, &segment).await? {
+                break;
+            }
+        }
+        Ok(false)
+    }
+
+    /// Replaces the own copy of a segment if it is damaged. Returns false if there is none.
+    async fn mend_copy(
+        &self,
+        source: &Archive,
+        group: RaftGroupId,
+        segment: &Segment,
+    ) -> Result<bool, ArchiveError> {
+        let _memory = self.host.reserve(segment.object_bytes()).await;
+        let damage = match self.archive.checked_segment(group, segment).await {
+            Err(error) if error.is_damage() => error,
+            checked => return checked.map(|_| true),
+        };
+
+        let key = segment_key(group, segment.name);
+        if !self.archive.has(&key).await? {
+            return Ok(false);
+        }
+        self.host.report(Event::Failed("read a copied segment", damage));
+        let object = source.checked_segment(group, segment).await?;
+        self.store_copy(ObjectKind::Segment, key, object).await.map(|()| true)
     }
 
     /// Copies again what the own bucket has lost of a point.
@@ -196,7 +234,7 @@ impl Archiver {
         let mut wanted = Vec::new();
         for (&group, NamedSegments { segments, start }) in named {
             let known = copied.names.get(&group);
-            let is_new = |at: &&Segment| known.is_none_or(|known| !known.contains(&at.name));
+            let is_new = |at: &&Segment| known.is_none_or(|known| !known.contains_key(&at.name));
             wanted.extend(segments.iter().filter(is_new).map(|at| (group, *at, *start)));
         }
 

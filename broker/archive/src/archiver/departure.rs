@@ -23,6 +23,28 @@ fn mark_after(last: &Point) -> ObjectWriter {
     ObjectWriter::of(departure_key(last), &root)
 }
 
+/// Returns the cluster whose fence ends an archive, unless that is this one. It writes elsewhere.
+pub(super) fn other_successor<'a>(newest: &'a Point, meta: &MetadataState) -> Option<&'a str> {
+    Some(newest.replaced_by.as_str()).filter(|id| !id.is_empty() && *id != meta.cluster_id)
+}
+
+pub(super) fn check_not_taken_over(
+    newest: &Point,
+    meta: &MetadataState,
+) -> Result<(), ArchiveError> {
+    let successor = other_successor(newest, meta);
+    successor.map_or(Ok(()), |id| Err(outdated(id, "continues elsewhere from", newest)))
+}
+
+fn outdated(cluster_id: &str, relation: &str, newest: &Point) -> ArchiveError {
+    let number = newest.newest_exact.map_or(newest.number, |exact| exact.number);
+    ArchiveError::Refused(format!(
+        "the cluster {cluster_id} {relation} the source, which lacks its later records and cannot \
+         fence it; use its present archive as the source, or stop it and promote a point by its \
+         number, such as {number}"
+    ))
+}
+
 impl Archive {
     /// Returns true if the cluster has left after this point, or before the fence that it is.
     pub(super) async fn was_left(&self, newest: &Point) -> Result<bool, ArchiveError> {
@@ -52,16 +74,8 @@ impl Archiver {
 
     /// Refuses the newest copy of an archive that its cluster has left.
     pub(super) async fn check_not_left(&self, newest: &Point) -> Result<(), ArchiveError> {
-        if !self.archive.has(&departure_key(newest)).await? {
-            return Ok(());
-        }
-
-        let number = newest.newest_exact.map_or(newest.number, |exact| exact.number);
-        Err(ArchiveError::Refused(format!(
-            "the cluster {} has left the source, which lacks its later records and cannot fence it; \
-             use its present archive, or stop it and promote a point by its number, such as {number}",
-            newest.cluster_id
-        )))
+        let has_left = self.archive.has(&departure_key(newest)).await?;
+        if has_left { Err(outdated(&newest.cluster_id, "has left", newest)) } else { Ok(()) }
     }
 }
 

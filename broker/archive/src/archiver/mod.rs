@@ -11,12 +11,14 @@
 //! | `sweep.rs` | the horizon, and the deletion of what only earlier points need |
 //! | `tiering.rs` | the relief of a disk that fills up, and the indexes that retention needs |
 //! | `checks.rs` | the proof that the bucket still has the segments of the partitions that are led here |
+//! | `chains.rs` | the controller's proof that it still has the journals |
 //! | `holders.rs` | which replicas have records on their disks that the others lack |
 //! | `standby.rs`, `copying.rs` | a standby's copy of its source, and the fence of a promotion |
 //! | `takeover.rs`, `seeding.rs` | the first point of a promoted cluster, and the logs of its replicas |
 //! | `status.rs` | what the controller reports |
 //! | `host.rs`, `messages.rs` | the broker, and the questions to other ones |
 
+mod chains;
 mod checks;
 mod copying;
 mod departure;
@@ -88,6 +90,7 @@ struct Shared {
     /// Why sweeps keep failing.
     sweep_failure: Option<ArchiveError>,
     checks: checks::Checks,
+    seen_journals: chains::SeenJournals,
     /// The point that this broker has created last, while it is the controller.
     newest: Option<Arc<Point>>,
     /// Whether this broker's last point or copy has failed because the bucket is full.

@@ -4,7 +4,7 @@ use super::Archiver;
 use super::messages::{ColdGroup, QuestionKind, ReplyKind};
 use super::ownership::Newest;
 use crate::ArchiveError;
-use crate::format::{GroupRecord, Point, Root, SEGMENTS};
+use crate::format::{GroupRecord, Point, Root, SEGMENTS, STANDBYS, standby_key};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeSet;
@@ -145,6 +145,7 @@ impl Archiver {
             return Ok(());
         };
 
+        self.check_copy_is_unused(meta, newest).await?;
         if newest.number == 0 && self.cold_group(meta, 0).await?.is_some_and(|at| at.is_on_disks) {
             return Ok(());
         }
@@ -161,6 +162,35 @@ impl Archiver {
         Err(ArchiveError::Unsuitable(format!(
             "this copy of {} is incomplete: {lack}; copy the remaining objects, or return to that url",
             claim.url
+        )))
+    }
+
+    /// The bucket of a standby or a rehearsal looks like a copy of the cluster's archive.
+    async fn check_copy_is_unused(
+        &self,
+        meta: &MetadataState,
+        newest: &Newest,
+    ) -> Result<(), ArchiveError> {
+        if let Some(other) = newest.successor(meta) {
+            return Err(ArchiveError::InUse(other.to_owned()));
+        }
+
+        // A true copy has the marks of the standbys from which this cluster descends.
+        let mut marks = self.archive.list(STANDBYS).await?;
+        let firsts = newest.point.iter().flat_map(|point| &point.generations);
+        marks.retain(|(key, _)| *key != standby_key(&meta.cluster_id));
+        for &first in firsts {
+            if !marks.is_empty()
+                && let Some(point) = self.archive.find_point(first).await?
+            {
+                marks.retain(|(key, _)| *key != standby_key(&point.cluster_id));
+            }
+        }
+
+        let Some((key, _)) = marks.first() else { return Ok(()) };
+        Err(ArchiveError::Unsuitable(format!(
+            "this url has the copy of a standby; choose another one, or delete the object {key} if \
+             that standby is gone"
         )))
     }
 

@@ -23,6 +23,8 @@ const CHECK_MS: u64 = 250;
 const RETRY_MS_MAX: u64 = 5_000;
 /// Longest time between two rounds of a promotion, and between the points that change a role.
 const SWITCH_MS_MAX: u64 = 500;
+/// Points after which the recent journals are listed again.
+const POINTS_PER_LISTING: u64 = 3;
 
 /// What the controller knows before it asks the bucket.
 pub(super) struct Office {
@@ -109,6 +111,7 @@ impl Archiver {
     fn leave_office(&self) {
         let mut shared = self.shared.lock();
         shared.newest = None;
+        shared.seen_journals.clear();
         shared.is_full = false;
         shared.wanted_horizon = None;
         shared.status = None;
@@ -224,10 +227,8 @@ impl Archiver {
             // That is the metadata of the cluster before this one.
             Arc::make_mut(first).groups.remove(&METADATA_GROUP.0);
         }
-        if let Some(last) = &mut parent
-            && self.lacks_journal(last).await?
-        {
-            Arc::make_mut(last).groups.clear();
+        if let Some(last) = &mut parent {
+            self.end_broken_chains(last).await;
         }
         let parent = parent.as_deref();
         if let (Some(parent), Some(tracker)) = (parent, &mut self.shared.lock().status) {
@@ -260,17 +261,17 @@ impl Archiver {
         Ok((point.into(), obstacle.or_else(|| self.shared.lock().sweep_failure.clone())))
     }
 
-    /// Looks for the newest journal of one group, in turn. Without it, no chain is worth continuing.
-    async fn lacks_journal(&self, point: &Point) -> Result<bool, ArchiveError> {
-        let turn = point.number as usize % point.groups.len().max(1);
-        let Some(record) = point.groups.values().nth(turn) else { return Ok(false) };
-
-        let key = record.last.journal.key();
-        let is_missing = !self.archive.has(&key).await?;
-        if is_missing {
-            self.host.report(Event::Failed("find a journal", ArchiveError::missing(&key)));
+    /// Removes the groups that need new bases from the parent of the next point.
+    async fn end_broken_chains(&self, parent: &mut Arc<Point>) {
+        self.note_journals(parent);
+        if !parent.number.is_multiple_of(POINTS_PER_LISTING) {
+            return;
         }
-        Ok(is_missing)
+
+        match self.broken_chains(parent).await {
+            Ok(broken) => broken.iter().for_each(|id| _ = Arc::make_mut(parent).groups.remove(id)),
+            Err(error) => self.host.report(Event::Failed("look for missing journals", error)),
+        }
     }
 
     /// Every broker that has reported gets an order, because that ends its holds.

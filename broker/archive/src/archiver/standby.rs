@@ -2,6 +2,7 @@
 //! one a promotion continues.
 
 use super::copying::Copied;
+use super::departure::{check_not_taken_over, other_successor};
 use super::ownership::Newest;
 use super::{Archiver, Event, ObjectKind};
 use crate::format::{GroupRecord, ObjectWriter, Point, ROOT, point_key, standby_key};
@@ -18,6 +19,8 @@ const QUIET_MS_MIN: u64 = 30_000;
 const UNLISTED_MS_MAX: u64 = 3_600_000;
 /// Rounds after which the source's metadata is read again.
 const METADATA_ROUNDS: u32 = 60;
+/// Rounds after which the recent journals of the own bucket are listed again.
+const ROUNDS_PER_LISTING: u32 = 12;
 /// Intervals by which the point of `exact` may be older than the newest one.
 const EXACT_INTERVALS_MAX: u64 = 6;
 /// In a bucket of copies, a generation begins at a multiple of this. A copy that arrives late, and
@@ -129,8 +132,11 @@ impl Archiver {
 
         self.reach_source(standby, meta, known).await?;
         let newest = known.own.point.clone().expect("a point was copied");
-        if known.is_quiet && !matches!(standby.promotion, Some(Promotion::Point(_))) {
-            self.check_not_left(&newest).await?;
+        if !matches!(standby.promotion, Some(Promotion::Point(_))) {
+            check_not_taken_over(&newest, meta)?;
+            if known.is_quiet {
+                self.check_not_left(&newest).await?;
+            }
         }
 
         let Some(promotion) = standby.promotion else {
@@ -228,7 +234,9 @@ impl Archiver {
         let newest = known.source.point.clone().ok_or_else(no_point)?;
         self.show_owner(&newest);
         self.check_own_bucket(source, &newest, known.own.point.as_deref()).await?;
-        if self.lacks_copy(&known.copied, known.rounds).await? {
+        if self.lacks_copy(source, &known.copied, known.rounds).await?
+            || standby.source.is_some() && self.lacks_journal(known).await?
+        {
             self.shared.lock().checks.doubts += 1;
         }
         let doubts = Some(self.shared.lock().checks.doubts);
@@ -246,6 +254,9 @@ impl Archiver {
         }
 
         let Some(promotion) = standby.promotion else { return Ok(()) };
+        if !matches!(promotion, Promotion::Point(_)) {
+            check_not_taken_over(&newest, meta)?;
+        }
         check_replaced(standby, meta, &newest)?;
         if standby.replaces.is_none() || newest.owner() == meta.cluster_id {
             return Ok(());
@@ -256,12 +267,16 @@ impl Archiver {
         }
         self.check_point(meta, &chosen).await?;
 
+        if other_successor(&newest, meta).is_some() {
+            return Ok(());
+        }
+
         // A running source has gone on meanwhile.
         if promotion != Promotion::Final {
             known.source = self.find_newest(source, &known.source).await?;
             let newest = known.source.point.clone().ok_or_else(no_point)?;
             check_replaced(standby, meta, &newest)?;
-            if self.copy_mark(source, &newest).await? {
+            if other_successor(&newest, meta).is_some() || self.copy_mark(source, &newest).await? {
                 return self.copy_newest(standby, meta, newest, known).await;
             }
             if promotion == Promotion::Exact {
@@ -275,6 +290,14 @@ impl Archiver {
         };
         known.source = fence.clone().into();
         self.copy_newest(standby, meta, fence, known).await
+    }
+
+    async fn lacks_journal(&self, known: &Following) -> Result<bool, ArchiveError> {
+        let Some(own) = &known.own.point else { return Ok(false) };
+        self.note_journals(own);
+
+        let is_due = known.rounds.is_multiple_of(ROUNDS_PER_LISTING);
+        Ok(is_due && !self.broken_chains(own).await?.is_empty())
     }
 
     /// Refuses an exact point that lacks much more than an interval. That choice is a person's.
@@ -455,10 +478,16 @@ impl Archiver {
                  has stopped",
             ));
         }
-        if last.owner() == replaced {
-            self.fence(source, &meta, &newest).await?;
+        match last.owner() {
+            owner if owner == meta.cluster_id => Ok(true),
+            owner if owner == replaced && last.replaced_by.is_empty() => {
+                self.fence(source, &meta, &newest).await.map(|_| true)
+            }
+            owner => Err(refused(format!(
+                "the cluster {owner} has taken over the source, and may serve as well; remove the \
+                 section standby once it has stopped"
+            ))),
         }
-        Ok(true)
     }
 }
 

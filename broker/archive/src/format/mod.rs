@@ -19,8 +19,8 @@ mod segment;
 
 pub use journal::{JOURNALS, JournalName, Piece, PiecePlace, StoredEntry};
 pub use point::{
-    GroupRecord, POINTS, Point, PointMark, ROOT, Root, departure_key, point_key, point_number,
-    standby_key,
+    GroupRecord, POINTS, Point, PointMark, ROOT, Root, STANDBYS, departure_key, point_key,
+    point_number, standby_key,
 };
 pub use segment::{Block, BlockPlace, Footer, SEGMENTS, SegmentWriter, segment_key, segment_of};
 

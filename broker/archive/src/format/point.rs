@@ -8,6 +8,8 @@ use weir_core::archive::pieces::Chain;
 pub const ROOT: &str = "archive";
 /// Folder of the points.
 pub const POINTS: &str = "points";
+/// Folder of the marks of standbys.
+pub const STANDBYS: &str = "standbys";
 
 /// Identifies an archive. If its folder is emptied, the next root has another id, so that all
 /// partitions are uploaded again.
@@ -23,7 +25,7 @@ pub struct Root {
 
 /// Returns the key with which a standby marks a copy as its own.
 pub fn standby_key(cluster_id: &str) -> String {
-    format!("standbys/{cluster_id}")
+    format!("{STANDBYS}/{cluster_id}")
 }
 
 /// Returns the key with which a cluster says that it writes nothing here after this point.

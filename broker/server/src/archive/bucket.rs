@@ -164,6 +164,16 @@ impl<C: Fn(&'static str, bool) + Send + Sync> Objects for BucketObjects<C> {
         )
     }
 
+    fn list_after<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {
+        Box::pin(self.request("list", prefix, RESPONSE_BYTES_MAX, move |folder| {
+            folder.list_from(prefix, Some(after))
+        }))
+    }
+
     fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(self.request("delete", key, 0, move |folder| folder.delete(key)))
     }

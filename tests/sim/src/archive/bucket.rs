@@ -78,6 +78,21 @@ impl Bucket {
         contents.truncated.insert(key.to_owned());
     }
 
+    /// Changes the last byte of an object.
+    pub fn damage(&self, key: &str) {
+        let mut contents = self.0.lock();
+        let object = contents.objects.get_mut(key).expect("it exists");
+        let mut bytes = object.to_vec();
+        *bytes.last_mut().expect("it has a header") ^= 1;
+        *object = bytes.into();
+        contents.truncated.insert(key.to_owned());
+    }
+
+    /// Returns true if another bucket has the same object.
+    pub fn agrees_with(&self, other: &Self, key: &str) -> bool {
+        self.get(key, None) == other.get(key, None)
+    }
+
     pub(super) fn is_lost(&self, key: &str) -> bool {
         self.0.lock().lost.contains(key)
     }

@@ -381,6 +381,23 @@ fn lost_journals_are_written_again() {
 }
 
 #[test]
+fn any_single_lost_journal_is_noticed() {
+    for at in [0, 3, 8] {
+        let limits = ArchiveLimits { rebase_ms: FOREVER_MS, ..Default::default() };
+        let settings = Settings { limits, history_ms: FOREVER_MS, ..small_settings() };
+        let mut world = World::new(1, 3, 3).with_archive(settings);
+        world.run(8_000, Faults::None);
+
+        let kept = world.bucket().copy();
+        kept.remove(&kept.list("journals")[at].0);
+        world.restore_bucket(&kept);
+        world.run(5_000, Faults::None);
+        assert_eq!(world.archive_state(), Some(State::Current));
+        world.check_archive_state();
+    }
+}
+
+#[test]
 fn an_older_replica_uploads_the_lost_records_that_its_leader_lacks() {
     let (mut world, old) = with_one_old_replica();
     let to = world.brokers().into_iter().find(|at| *at != old && world.replica(*at).is_some());

@@ -3,6 +3,7 @@
 use super::*;
 use weir_archive::archiver::{Promotion, Role, Settings, State};
 use weir_archive::format::SEGMENTS;
+use weir_core::archive::ArchiveLimits;
 use weir_sim::archive::{Bucket, StandbyBucket, small_settings};
 
 const FOREVER_MS: u64 = 1 << 40;
@@ -200,6 +201,41 @@ fn a_standby_copies_lost_segments_again_without_a_sweep() {
     standby.restore_bucket(&kept);
     standby.run_beside(&mut primary, 8_000, Faults::None);
     assert!(standby.bucket().list(SEGMENTS).iter().any(|at| at.0 == primary.first_segment_key()));
+}
+
+#[test]
+fn a_standby_copies_a_lost_journal_again() {
+    let limits = ArchiveLimits { rebase_ms: FOREVER_MS, ..Default::default() };
+    let settings = Settings { limits, history_ms: FOREVER_MS, ..small_settings() };
+    let mut primary = World::new(1, 3, 3).with_archive(settings);
+    let mut standby = primary.standby(100, 3, StandbyBucket::Own);
+    standby.run_beside(&mut primary, 8_000, Faults::None);
+
+    let kept = standby.bucket().copy();
+    let journals = kept.list("journals");
+    let middle = &journals[journals.len() / 3..2 * journals.len() / 3];
+    middle.iter().for_each(|(key, _)| kept.remove(key));
+    standby.restore_bucket(&kept);
+    standby.run_beside(&mut primary, 12_000, Faults::None);
+
+    standby.set_source_away(true);
+    standby.promote(Promotion::Exact, &primary);
+    standby.await_promotion(&mut primary);
+}
+
+#[test]
+fn a_standby_replaces_a_copy_with_a_changed_byte() {
+    let settings = Settings { history_ms: FOREVER_MS, ..small_settings() };
+    let mut primary = World::new(1, 3, 3).with_archive(settings);
+    let mut standby = primary.standby(100, 3, StandbyBucket::Own);
+    standby.run_beside(&mut primary, 3_000, Faults::None);
+    primary.lull(FOREVER_MS);
+    standby.run_beside(&mut primary, 3_000, Faults::None);
+
+    let key = primary.first_segment_key();
+    standby.bucket().damage(&key);
+    standby.run_beside(&mut primary, 60_000, Faults::None);
+    assert!(standby.bucket().agrees_with(&primary.bucket(), &key));
 }
 
 #[test]

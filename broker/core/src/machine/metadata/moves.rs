@@ -151,18 +151,22 @@ fn taken_back(
 
     let former = match group.move_reason() {
         _ if !situation.uses_reports() => None,
-        MoveReason::Drain => before_drain(group),
+        MoveReason::Drain => {
+            before_drain(group).or_else(|| before_reduction(situation, needs, group))
+        }
         MoveReason::Replicas => before_reduction(situation, needs, group),
         _ => None,
     }?;
     let are_active = former.iter().all(|broker| situation.is_active(*broker));
-    (are_active && group.sources().all(may_stay) && has_one_version(situation.meta))
-        .then_some(former)
+    let is_safe = group.sources().all(may_stay) && keeps_tombstones(situation.meta, group);
+    (are_active && is_safe).then_some(former)
 }
 
-/// A leader of version 0.3.0 removes tombstones that the sources of such moves would need.
-fn has_one_version(meta: &MetadataState) -> bool {
-    BTreeSet::from_iter(meta.running_brokers().map(|broker| &broker.version)).len() == 1
+/// A leader of version 0.3.0 removes tombstones that the sources of such moves would need. Earlier
+/// versions do not support the cancellation of any move.
+fn keeps_tombstones(meta: &MetadataState, group: &Assignment) -> bool {
+    let replicas = group.replicas.iter().chain(&group.leaving);
+    replicas.filter_map(|at| meta.brokers.get(&at.broker)).all(|broker| broker.version != "0.3.0")
 }
 
 /// Once the drain is cancelled, all these brokers are active.
@@ -181,10 +185,14 @@ fn before_reduction(
     let kept = group.replicas.len();
     let is_reduction = !group.leaving.is_empty() && group.joining().next().is_none();
     let is_unwanted = needs.wanted_replicas(situation.meta, group) > kept;
-    let is_stuck = 2 * group.brokers().filter(|id| situation.runs(id.0)).count() <= kept;
+    let is_stuck = lacks_majority(situation, &Vec::from_iter(group.brokers()));
 
     let sources = group.sources().map(|source| BrokerId(source.broker));
     (is_reduction && (is_unwanted || is_stuck)).then(|| group.brokers().chain(sources).collect())
+}
+
+fn lacks_majority(situation: &Situation<'_>, members: &[BrokerId]) -> bool {
+    2 * members.iter().filter(|id| situation.runs(id.0)).count() <= members.len()
 }
 
 /// Returns true if a replica is assigned to a broker whose disk was lost.
@@ -247,6 +255,10 @@ impl Planner<'_> {
             members = members.or_else(|| self.without_overdue(group, bytes));
         }
         let members = members.ok_or(MoveObstacle::NoTarget)?;
+        let is_reduction = group.is_settled() && members.len() < group.replicas.len();
+        if is_reduction && lacks_majority(self.situation, &members) {
+            return Err(MoveObstacle::NoMajority);
+        }
 
         if !self.room.begin(&group.without_replica(&members), self.bytes) {
             self.queued += 1;

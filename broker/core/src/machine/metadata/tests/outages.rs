@@ -355,6 +355,32 @@ fn a_reduction_that_keeps_a_silent_broker_begins_again_with_another() {
 }
 
 #[test]
+fn a_drain_leaves_the_coordinators_no_members_without_a_majority() {
+    for is_noticed in [true, false] {
+        let mut cluster = Cluster::new("   ");
+        let placements = vec![Placement { brokers: vec![1, 2, 3] }];
+        apply(
+            &mut cluster.state,
+            CommandKind::CreateCoordinators(CreateCoordinators { placements }),
+        )
+        .unwrap();
+        let before = cluster.partitions().next().unwrap().replicas.clone();
+        if is_noticed {
+            cluster.set_outage(2, Outage::Silent);
+        }
+
+        apply(&mut cluster.state, phase(3, Phase::Draining)).unwrap();
+        cluster.begin_changes();
+        assert_eq!(cluster.partitions().all(Assignment::is_settled), is_noticed);
+
+        cluster.set_outage(2, Outage::Silent);
+        apply(&mut cluster.state, phase(3, Phase::Active)).unwrap();
+        cluster.run();
+        assert_eq!(cluster.partitions().next().unwrap().replicas, before);
+    }
+}
+
+#[test]
 fn a_drain_can_be_cancelled_while_the_remaining_brokers_have_no_majority() {
     for outage in [Outage::Silent, Outage::Absent] {
         let mut cluster = Cluster::new("   ");

@@ -214,6 +214,14 @@ fn of_partitions(survey: &Survey) -> Vec<Finding> {
         "a replica is missing or behind",
         "bring the missing brokers back or let them catch up, and stop no other meanwhile",
     );
+    let short = groups_below_spec(&survey.metadata);
+    check(
+        Severity::Warning,
+        "UnderReplicated",
+        &|p| short.contains(&p.group),
+        "fewer replicas exist than the topic asks for",
+        "stop no broker; `weir cluster moves` says what the further replicas wait for",
+    );
     check(
         Severity::Warning,
         PUBLISHERS_SLOWED,
@@ -231,6 +239,17 @@ fn of_partitions(survey: &Survey) -> Vec<Finding> {
     );
     check(Severity::Note, "Moving", &|p| !p.settled, "replicas are being moved", "wait");
     all
+}
+
+/// Returns the groups whose further replicas are not even assigned. Internal topics follow others.
+fn groups_below_spec(metadata: &v1::GetMetadataResponse) -> BTreeSet<u64> {
+    let mut groups = BTreeSet::new();
+    for topic in metadata.topics.iter().filter(|topic| !topic.internal) {
+        let wanted = topic.spec.as_ref().map_or(0, |spec| spec.replicas as usize);
+        let short = topic.partitions.iter().filter(|at| at.replicas.len() < wanted);
+        groups.extend(short.map(|partition| partition.group));
+    }
+    groups
 }
 
 /// Returns the zones of the brokers, by id. With fewer than three zones, no placement survives the

@@ -136,8 +136,13 @@ impl Survey {
         let is_complete = |r: &&v1::ReplicaStatus| {
             r.in_sync && (r.voter || is_metadata) && self.answers(r.broker)
         };
-        let replicas = status.into_iter().flat_map(|status| &status.replicas);
-        replicas.filter(is_complete).count() < partition.replicas.len()
+        // A leaving replica stands in for the target of its move, but not for a voter that stays.
+        let is_missing = |r: &v1::ReplicaStatus| {
+            r.voter && partition.replicas.contains(&r.broker) && !self.answers(r.broker)
+        };
+        let replicas = status.map_or(&[][..], |status| &status.replicas);
+        replicas.iter().filter(is_complete).count() < partition.replicas.len()
+            || replicas.iter().any(is_missing)
     }
 
     /// Returns the partitions of all topics.

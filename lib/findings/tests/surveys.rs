@@ -140,6 +140,7 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
             },
             "Leaderless",
         ),
+        (|s| s.metadata.topics[0].spec.get_or_insert_default().replicas = 5, "UnderReplicated"),
         (|s| partition(s).slowed_percent = 10, "PublishersSlowed"),
         (|s| partition(s).unrepaired_entries = 1, "RecordsDamaged"),
         (|s| s.metadata.topics[0].partitions[0].settled = false, "Moving"),
@@ -346,4 +347,14 @@ fn a_rolled_back_volume_names_the_topic_that_keeps_it_from_being_rebuilt() {
     let found = weir_findings::of_cluster(&survey);
     let cause = &found.iter().find(|at| at.reason == "VolumeRolledBack").unwrap().cause;
     assert!(cause.ends_with("because of 1 partition of n/t"), "{cause}");
+}
+
+#[test]
+fn a_leaving_replica_does_not_hide_a_silent_one_that_stays() {
+    let mut survey = healthy();
+    let partition = v1::Partition { replicas: vec![1, 3], leaving: vec![2], ..assignment(0, 7) };
+    assert!(!survey.is_under_replicated(&partition));
+
+    survey.silent.insert(3, "refused".into());
+    assert!(survey.is_under_replicated(&partition));
 }

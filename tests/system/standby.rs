@@ -656,6 +656,21 @@ async fn an_archive_that_ends_with_the_fence_of_another_standby_is_not_promoted_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_primary_that_gets_the_url_of_its_successor_is_fenced() {
+    let [east, west] = [(); 2].map(|()| Bucket::create());
+    let old = Site::primary(1, &east).await;
+    let new = Site::standby(1, &west, &old).await;
+    new.catches_up_with(&old).await;
+
+    east.disconnect();
+    new.promote(&old, "exact", Some(&old.id));
+    new.serves().await;
+    write_settings(old.folder.path(), &west.url(), json!({}));
+    old.has_role(ArchiveRole::Fenced).await;
+    assert!(!old.accepts(0).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_primary_takes_neither_the_bucket_of_its_standby_nor_that_of_a_rehearsal() {
     let [east, west] = [(); 2].map(|()| Bucket::create());
     let primary = Site::primary(1, &east).await;
@@ -675,4 +690,77 @@ async fn a_primary_takes_neither_the_bucket_of_its_standby_nor_that_of_a_rehears
     assert!(primary.accepts(0).await);
     primary.configure(json!({}));
     points_continue(&primary.client, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_without_its_source_does_not_claim_to_have_fenced_it() {
+    let [east, west] = [(); 2].map(|()| Bucket::create());
+    let old = Site::primary(1, &east).await;
+    let new = Site::standby(1, &west, &old).await;
+    old.demote().await;
+    status_shows(&new.client, "it has the final point", |status| status.is_final).await;
+
+    east.disconnect();
+    new.promote(&old, "final", Some(&old.id));
+    new.refuses_promotion(&format!("set replaces to {}", old.id)).await;
+
+    new.configure(json!({"standby": {"promote": "final", "replaces": old.id}}));
+    new.refuses_promotion("only a copy").await;
+    new.configure(json!({"standby": {"promote": "exact", "replaces": old.id}}));
+    new.serves().await;
+    has_state(&new.client, ArchiveState::SourceNotFenced).await;
+
+    east.connect();
+    new.promote(&old, "exact", Some(&old.id));
+    old.has_role(ArchiveRole::Fenced).await;
+    points_continue(&new.client, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promoted_cluster_changes_its_url_and_is_recovered_from_its_own_archive() {
+    let [east, west, later] = [(); 3].map(|()| Bucket::create());
+    let old = Site::primary(1, &east).await;
+    let new = Site::standby(1, &west, &old).await;
+    switch(&old, &new, 0).await;
+    points_continue(&new.client, LATER_POINTS).await;
+
+    let section = |replaces: &str| json!({"standby": {"source": {"url": old.url}, "promote": "exact", "replaces": replaces}});
+    write_settings(new.folder.path(), &later.url(), section(&old.id));
+    status_shows(&new.client, "the new archive is current", |status| {
+        status.url == later.url() && status.state() == ArchiveState::Current
+    })
+    .await;
+
+    let recovery = Site::start(1, &west, section(&new.id)).await;
+    recovery.refuses_promotion("continues the source").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_demotion_ends_although_the_bucket_with_the_cold_records_is_empty() {
+    let bucket = Bucket::create();
+    let site = Site::primary(1, &bucket).await;
+    publish_numbers(&site.client, "t", 0, 0..30).await;
+    make_cold(&site.client, &["t"]).await;
+    site.demote().await;
+
+    let away = tempfile::tempdir().unwrap();
+    std::fs::rename(bucket.objects(), away.path().join("objects")).unwrap();
+    std::fs::create_dir_all(bucket.objects()).unwrap();
+    site.configure(json!({}));
+    site.command("topic trim t --before 30 --yes").await;
+    site.publish(30).await;
+    has_state(&site.client, ArchiveState::Current).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_that_takes_no_segments_is_not_current() {
+    let bucket = Bucket::create();
+    std::fs::write(bucket.objects().join("segments"), "").unwrap();
+    let site = Site::primary(1, &bucket).await;
+    publish_numbers(&site.client, "t", 0, 0..30).await;
+    let is_named = |status: &ArchiveStatus| status.message.contains("no segment can be uploaded");
+    status_shows(&site.client, "the failure is named", is_named).await;
+
+    std::fs::remove_file(bucket.objects().join("segments")).unwrap();
+    has_state(&site.client, ArchiveState::Current).await;
 }

@@ -4,7 +4,7 @@
 use super::checks::Sizes;
 use super::{Archiver, Event, ObjectKind};
 use crate::format::{
-    JournalName, ObjectWriter, Piece, PiecePlace, Point, SEGMENTS, StoredEntry, frame_in,
+    Footer, JournalName, ObjectWriter, Piece, PiecePlace, Point, SEGMENTS, StoredEntry, frame_in,
     point_key, segment_key,
 };
 use crate::{Archive, ArchiveError};
@@ -89,7 +89,10 @@ impl Archiver {
 
         // Retention may have removed the first segments of an index.
         while segment.level > 0 {
-            let below = self.archive.footer(group, &segment).await?.segments;
+            let Ok(Footer { segments: below, .. }) = self.archive.footer(group, &segment).await
+            else {
+                break;
+            };
             let Some(at) = (self.host.random() as usize).checked_rem(below.len()) else { break };
             segment = below[at];
             if !self.mend_copy(source, group, &segment).await? {
@@ -117,8 +120,11 @@ impl Archiver {
             return Ok(false);
         }
         self.host.report(Event::Failed("read a copied segment", damage));
-        let object = source.checked_segment(group, segment).await?;
-        self.store_copy(ObjectKind::Segment, key, object).await.map(|()| true)
+        match source.checked_segment(group, segment).await {
+            Ok(object) => self.store_copy(ObjectKind::Segment, key, object).await?,
+            Err(error) => self.host.report(Event::Failed("replace a damaged copy", error)),
+        }
+        Ok(true)
     }
 
     /// Copies again what the own bucket has lost of a point.

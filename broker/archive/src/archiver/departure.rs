@@ -37,11 +37,16 @@ pub(super) fn check_not_taken_over(
 }
 
 fn outdated(cluster_id: &str, relation: &str, newest: &Point) -> ArchiveError {
-    let number = newest.newest_exact.map_or(newest.number, |exact| exact.number);
+    let older = newest.newest_exact.filter(|_| !newest.is_exact()).map(|exact| {
+        let seconds = newest.time_ms.saturating_sub(exact.time_ms) / 1_000;
+        format!("the exact point {} is {seconds} s older than ", exact.number)
+    });
     ArchiveError::Refused(format!(
         "the cluster {cluster_id} {relation} the source, which lacks its later records and cannot \
          fence it; use its present archive as the source, or stop it and promote a point by its \
-         number, such as {number}"
+         number: {}the newest one, {}",
+        older.unwrap_or_default(),
+        newest.number
     ))
 }
 

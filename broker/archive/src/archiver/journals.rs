@@ -51,6 +51,8 @@ impl Archiver {
         if let Some(error) = &error {
             self.host.report(Event::Failed("upload a journal", error.clone()));
         }
+        let error =
+            error.or_else(|| self.shared.lock().failing_uploads.lasting(self.host.now_ms()));
         let obstacle = error.map(Into::into).or_else(|| self.shared.lock().checks.obstacle());
         Journaled { groups, obstacle }
     }

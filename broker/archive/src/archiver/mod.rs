@@ -89,6 +89,7 @@ struct Shared {
     kept_probe: Option<String>,
     /// Why sweeps keep failing.
     sweep_failure: Option<ArchiveError>,
+    failing_uploads: segments::FailingUploads,
     checks: checks::Checks,
     seen_journals: chains::SeenJournals,
     /// The point that this broker has created last, while it is the controller.

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeSet;
 use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::machine::metadata::command::{ClaimArchive, CommandKind};
 use weir_core::machine::metadata::state::{ArchiveClaim, Assignment, MetadataState};
 
 /// Time for the answer of a broker.
@@ -52,8 +53,11 @@ impl Archiver {
         let claim = meta.claim_to(cold.archive).unwrap_or(left);
         if found.is_none() && claim.url == self.settings.url {
             let newest = self.find_newest(&self.archive, &Newest::default()).await?;
-            if newest.point.is_some_and(|point| point.archive == cold.archive) {
+            if newest.point.as_ref().is_some_and(|point| point.archive == cold.archive) {
                 return Ok(Some(cold.archive));
+            }
+            if newest.number == 0 {
+                self.end_demotion(left).await?;
             }
         }
 
@@ -61,6 +65,18 @@ impl Archiver {
         let topic = meta.topics.values().find(|known| Some(known.id) == topic);
         let topic = topic.map_or("a topic", |topic| &topic.name);
         Err(ArchiveError::Unsuitable(self.why_needed(claim, topic)))
+    }
+
+    /// Calls a switch off whose final point is gone. Otherwise no trim could give up the lost records.
+    async fn end_demotion(&self, claim: &ArchiveClaim) -> Result<(), ArchiveError> {
+        if self.is_demoted || !claim.is_demoted {
+            return Ok(());
+        }
+
+        let resumed = ArchiveClaim { is_demoted: false, ..claim.clone() };
+        let change = ClaimArchive { claim: resumed, expected: Some(claim.clone()) };
+        let command = CommandKind::ClaimArchive(change.into());
+        self.host.propose(command.into()).await.map_err(ArchiveError::Interrupted)
     }
 
     fn why_needed(&self, claim: &ArchiveClaim, topic: &str) -> String {
@@ -171,21 +187,24 @@ impl Archiver {
         meta: &MetadataState,
         newest: &Newest,
     ) -> Result<(), ArchiveError> {
+        let last = newest.point.as_deref();
+        let mut firsts = Vec::new();
+        for &number in last.iter().flat_map(|point| &point.generations) {
+            firsts.extend(self.archive.find_point(number).await?);
+        }
+
         if let Some(other) = newest.successor(meta) {
-            return Err(ArchiveError::InUse(other.to_owned()));
+            // The claim that follows fences a cluster that was replaced.
+            let is_replaced = last.is_some_and(|fence| fence.cluster_id == meta.cluster_id)
+                || firsts.iter().any(|first| first.replaces == meta.cluster_id);
+            return if is_replaced { Ok(()) } else { Err(ArchiveError::InUse(other.to_owned())) };
         }
 
         // A true copy has the marks of the standbys from which this cluster descends.
+        let ids = firsts.iter().map(|first| &first.cluster_id).chain([&meta.cluster_id]);
+        let inherited = Vec::from_iter(ids.map(|id| standby_key(id)));
         let mut marks = self.archive.list(STANDBYS).await?;
-        let firsts = newest.point.iter().flat_map(|point| &point.generations);
-        marks.retain(|(key, _)| *key != standby_key(&meta.cluster_id));
-        for &first in firsts {
-            if !marks.is_empty()
-                && let Some(point) = self.archive.find_point(first).await?
-            {
-                marks.retain(|(key, _)| *key != standby_key(&point.cluster_id));
-            }
-        }
+        marks.retain(|(key, _)| !inherited.contains(key));
 
         let Some((key, _)) = marks.first() else { return Ok(()) };
         Err(ArchiveError::Unsuitable(format!(

@@ -85,8 +85,9 @@ impl Following {
         let quiet_ms = now_ms - self.advanced_ms.max(self.listed_ms);
         if quiet_ms > QUIET_MS_MIN.max(3 * interval_ms) || now_ms - self.listed_ms > UNLISTED_MS_MAX
         {
-            let Self { copied, settled_doubts, .. } = std::mem::take(self);
-            *self = Self { copied, settled_doubts, listed_ms: now_ms, ..Default::default() };
+            let Self { copied, settled_doubts, rounds, .. } = std::mem::take(self);
+            *self =
+                Self { copied, settled_doubts, rounds, listed_ms: now_ms, ..Default::default() };
         }
     }
 }
@@ -211,6 +212,16 @@ impl Archiver {
             Err(ArchiveError::Bucket(_)) | Ok(Newest { point: None, .. }) if may_do_without => {
                 return Ok(());
             }
+            Err(ArchiveError::Bucket(why))
+                if standby.promotion.is_some()
+                    && standby.source.is_some()
+                    && let Some(own) = &known.own.point =>
+            {
+                return Err(refused(format!(
+                    "if the source is lost, promote exact and set replaces to {}; it cannot be read: {why}",
+                    own.owner()
+                )));
+            }
             newest => newest?,
         };
 
@@ -257,6 +268,11 @@ impl Archiver {
         if !matches!(promotion, Promotion::Point(_)) {
             check_not_taken_over(&newest, meta)?;
         }
+        if promotion == Promotion::Final && self.lacks_source(standby, meta).await? {
+            return Err(refused(
+                "this url has only a copy, where a fence stops nobody; give the standby its source again",
+            ));
+        }
         check_replaced(standby, meta, &newest)?;
         if standby.replaces.is_none() || newest.owner() == meta.cluster_id {
             return Ok(());
@@ -290,6 +306,15 @@ impl Archiver {
         };
         known.source = fence.clone().into();
         self.copy_newest(standby, meta, fence, known).await
+    }
+
+    /// Returns true if this cluster has copied another bucket, which its settings no longer name.
+    async fn lacks_source(
+        &self,
+        standby: &Standby,
+        meta: &MetadataState,
+    ) -> Result<bool, ArchiveError> {
+        Ok(standby.source.is_none() && self.archive.has(&standby_key(&meta.cluster_id)).await?)
     }
 
     async fn lacks_journal(&self, known: &Following) -> Result<bool, ArchiveError> {
@@ -339,10 +364,18 @@ impl Archiver {
         let is_earlier =
             own.archive == newest.archive && newest.generations.starts_with(&own.generations);
 
+        let is_later =
+            own.archive == newest.archive && own.generations.starts_with(&newest.generations);
+        if !is_earlier && is_later && own.owner() == newest.owner() {
+            let text = "the archive at this url continues the source; remove the source in order to \
+                        recover from it";
+            return Err(refused(text));
+        }
         if !is_earlier && own.owner() == newest.owner() && own.replaced_by.is_empty() {
             return Err(ArchiveError::Unsuitable(format!(
                 "the source has begun a new archive, so the copies here end with point {}; give \
-                 this standby an empty url, or remove its source in order to promote that point",
+                 this standby an empty url, or stop that cluster and remove the source in order to \
+                 promote that point",
                 own.number
             )));
         }
@@ -438,10 +471,9 @@ impl Archiver {
 
     /// After a promotion, fences a source that was away until then. Never returns.
     pub(super) async fn fence_late(&self) {
-        if let Some(Standby { source: Some(source), replaces: Some(replaced), .. }) = &self.standby
-        {
+        if let Some(standby @ Standby { replaces: Some(replaced), .. }) = &self.standby {
             loop {
-                match self.try_to_fence(source, replaced).await {
+                match self.try_to_fence(standby, replaced).await {
                     Ok(true) => break,
                     Ok(false) => {}
                     Err(error) => {
@@ -457,22 +489,24 @@ impl Archiver {
     }
 
     /// Returns false unless this broker is the controller of the promoted cluster.
-    async fn try_to_fence(&self, source: &Archive, replaced: &str) -> Result<bool, ArchiveError> {
+    async fn try_to_fence(&self, standby: &Standby, replaced: &str) -> Result<bool, ArchiveError> {
         let meta = self.host.in_shard(FIRST_SHARD, |node| node.metadata().state().clone()).await?;
         let Some(recovery) = meta.recovery.filter(|_| self.shared.lock().status.is_some()) else {
             return Ok(false);
         };
-        if self.archive.point(recovery.point).await?.replaces != replaced {
-            return Err(refused(format!(
-                "this cluster was promoted without replacing {replaced}, and lacks its later records"
-            )));
+        if self.lacks_source(standby, &meta).await? {
+            return Err(refused(
+                "this cluster was promoted from a copy; add the source, or remove the section standby \
+                 once that cluster has stopped",
+            ));
         }
+        let Some(source) = &standby.source else { return Ok(true) };
 
         let checking = || "the source has not answered yet".to_owned();
         self.shared.lock().unfenced.get_or_insert_with(checking);
         let newest = self.find_newest(source, &Newest::default()).await?;
         let last = newest.point.as_deref().ok_or_else(no_point)?;
-        if source.was_left(last).await? {
+        if last.cluster_id != meta.cluster_id && source.was_left(last).await? {
             return Err(refused(
                 "it has left the source, so it cannot be fenced; remove the section standby once it \
                  has stopped",
@@ -481,6 +515,12 @@ impl Archiver {
         match last.owner() {
             owner if owner == meta.cluster_id => Ok(true),
             owner if owner == replaced && last.replaced_by.is_empty() => {
+                if self.archive.point(recovery.point).await?.replaces != replaced {
+                    return Err(refused(format!(
+                        "this cluster was promoted without replacing {replaced}, and lacks its later \
+                         records"
+                    )));
+                }
                 self.fence(source, &meta, &newest).await.map(|_| true)
             }
             owner => Err(refused(format!(
@@ -530,6 +570,6 @@ async fn choose_in(
 
     let point = archive.find_point(number).await?.filter(|_| number >= newest.horizon);
     point.ok_or_else(|| {
-        refused(format!("the archive lacks point {number}; see weir archive points"))
+        refused(format!("the archive at this url lacks point {number}; see weir archive points"))
     })
 }

@@ -128,7 +128,10 @@ impl Tracker {
 
     /// A standby has all that its source has.
     pub(super) fn followed(&mut self) {
-        self.verdict = Some((State::Current, String::new()));
+        self.verdict = Some(match self.newest == self.newest_exact {
+            true => (State::Current, String::new()),
+            false => (State::Inexact, "the newest point of the source is not exact".to_owned()),
+        });
     }
 
     /// A promotion has come this far.
@@ -214,7 +217,7 @@ impl Archiver {
             None if role == Role::Standby => behind("the standby is copying its source"),
             None if !is_late && newest == newest_exact => (State::Current, String::new()),
             None => behind("the controller is taking its first point"),
-            Some((State::Current, _)) if is_late && role == Role::Standby => {
+            Some((State::Current | State::Inexact, _)) if is_late && role == Role::Standby => {
                 behind("the source has no recent point, or its copy takes long")
             }
             Some((State::Current | State::Inexact, _)) if is_late => {

@@ -93,6 +93,7 @@ fn exact_does_not_choose_a_point_that_is_far_behind_the_newest() {
     let (mut primary, mut standby) = followed(world, StandbyBucket::Shared);
     primary.stop(BrokerId(5), FOREVER_MS);
     standby.run_beside(&mut primary, 8_000, Faults::None);
+    assert_eq!(standby.archive_state(), Some(State::Inexact));
 
     standby.promote(Promotion::Exact, &primary);
     standby.run_beside(&mut primary, 5_000, Faults::None);

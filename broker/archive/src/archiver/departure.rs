@@ -1,8 +1,8 @@
 //! An archive that the cluster has left, for another URL or for none. It gets a mark, because its
 //! points fall behind and a fence there stops nobody. Any later point voids the mark.
 
+use super::host::Office;
 use super::ownership::Newest;
-use super::points::Office;
 use super::status::{Role, Tracker};
 use super::{Archiver, Event};
 use crate::format::{ObjectWriter, Point, Root, departure_key};

@@ -5,10 +5,12 @@ use bytes::Bytes;
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, Either, select};
 use std::pin::pin;
+use std::sync::Arc;
 use weir_core::archive::points::{Answer, CallId, Request};
 use weir_core::entry::Control;
-use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::command::Command;
+use weir_core::machine::metadata::state::MetadataState;
 use weir_core::node::Node;
 use weir_core::node::archive::ArchiveBytes;
 use weir_core::shards::Shards;
@@ -120,6 +122,19 @@ impl dyn Host {
             Either::Left((outcome, _)) => Some(outcome),
             Either::Right(_) => None,
         }
+    }
+}
+
+/// What the controller knows before it asks the bucket.
+pub(super) struct Office {
+    pub(super) term: u64,
+    pub(super) meta: Arc<MetadataState>,
+}
+
+impl Office {
+    pub(super) fn of(node: &Node) -> Option<Self> {
+        let replica = node.group(METADATA_GROUP).filter(|replica| replica.serves())?;
+        Some(Self { term: replica.term(), meta: replica.machine().metadata()?.clone() })
     }
 }
 

@@ -1,5 +1,6 @@
 //! The controller's way to a point: a claim, a pause, the journals of all brokers, and the object.
 
+use super::host::Office;
 use super::messages::{GroupOrder, JournalOrder, Journaled, Obstacle, QuestionKind, ReplyKind};
 use super::ownership::Newest;
 use super::standby::Following;
@@ -14,7 +15,6 @@ use weir_core::archive::points::verdict::{self, End};
 use weir_core::features::LEVEL_ARCHIVE;
 use weir_core::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::state::{ArchiveClaim, MetadataState};
-use weir_core::node::Node;
 use weir_core::shards::FIRST_SHARD;
 
 /// Time between two checks whether this broker is the controller.
@@ -25,19 +25,6 @@ const RETRY_MS_MAX: u64 = 5_000;
 const SWITCH_MS_MAX: u64 = 500;
 /// Points after which the recent journals are listed again.
 const POINTS_PER_LISTING: u64 = 3;
-
-/// What the controller knows before it asks the bucket.
-pub(super) struct Office {
-    term: u64,
-    pub(super) meta: Arc<MetadataState>,
-}
-
-impl Office {
-    pub(super) fn of(node: &Node) -> Option<Self> {
-        let replica = node.group(METADATA_GROUP).filter(|replica| replica.serves())?;
-        Some(Self { term: replica.term(), meta: replica.machine().metadata()?.clone() })
-    }
-}
 
 /// What the brokers have journaled for a point.
 #[derive(Default)]

@@ -3,9 +3,10 @@
 //! its age or by the present state.
 
 use super::checks::Sizes;
+use super::host::Office;
 use super::messages::QuestionKind;
 use super::ownership::Newest;
-use super::points::{Office, is_lost_history};
+use super::points::is_lost_history;
 use super::{Archiver, Event, Promotion, Role, Standby};
 use crate::format::{JOURNALS, JournalName, Point, SEGMENTS, point_key, segment_key};
 use crate::{Archive, ArchiveError};

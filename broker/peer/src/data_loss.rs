@@ -42,7 +42,7 @@ impl DataLossService {
     }
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl DataLoss for DataLossService {
     async fn get_report(&self, request: Request<GetReportRequest>) -> RpcResult<GetReportResponse> {
         let caller = Caller::of(&request)?;

@@ -260,7 +260,7 @@ async fn check_joiner(own: &Formation, request: &v1::JoinRequest) -> Result<(), 
     Err(Error::new(ErrorKind::NotAPeer, text))
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Peer for PeerService {
     async fn hello(&self, request: Request<v1::HelloRequest>) -> RpcResult<v1::HelloResponse> {
         let identity = self.formation.identity();

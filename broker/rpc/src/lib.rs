@@ -14,6 +14,8 @@ pub mod shared_stream;
 pub mod small_buffers;
 pub mod status;
 
+pub use weir_rpc_macros::async_service;
+
 use weir_core::features::{LEVEL_ASSIGNORS, LEVEL_KAFKA, LEVEL_PAUSE, LEVEL_REACH, LEVEL_SECURITY};
 use weir_proto::levels;
 

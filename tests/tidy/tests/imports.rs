@@ -36,7 +36,8 @@ const IMPORTS: &[(&str, &str)] = &[
     ("store", "core"),
     ("archive", "core"),
     ("engine", "core filter records security settings stderr"),
-    ("rpc", "core engine proto security settings"),
+    ("rpc-macros", ""),
+    ("rpc", "core engine proto rpc-macros security settings"),
     ("peer", "core engine proto records rpc security tls"),
     ("gateway", "engine follow proto records rpc security settings"),
     // listeners know neither the core, the store, the peers nor each other
@@ -349,4 +350,13 @@ fn only_the_decoder_of_forwarded_calls_trusts_their_sender() {
     users.retain(|file| file.starts_with("broker/") && !file.starts_with("broker/engine/"));
     users.retain(|file| identifiers(&code(file)).any(|name| name == "trust_forwarder"));
     assert_eq!(users, ["broker/rpc/src/forwarded.rs"]);
+}
+
+/// See `broker/rpc/macros` for the cost of `async_trait`.
+#[test]
+fn no_service_of_a_broker_uses_async_trait() {
+    let mut users = files(&[".rs"]);
+    users.retain(|file| file.starts_with("broker/") && !file.contains("/gen/"));
+    users.retain(|file| identifiers(&code(file)).any(|name| name == "async_trait"));
+    assert!(users.is_empty(), "use `weir_rpc::async_service` in {users:?}");
 }

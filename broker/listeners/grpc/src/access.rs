@@ -83,7 +83,7 @@ fn denial(denial: Denial) -> v1::Denial {
     v1::Denial { principal: denial.principal.to_string(), permission, count: denial.count }
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Access for GrpcContext {
     async fn check(
         &self,

@@ -61,7 +61,7 @@ pub(crate) fn applied(version: Result<u64, Error>) -> RpcResult<v1::ApplyRespons
 /// to the method of the facade with the same name.
 macro_rules! service {
     ($service:ident, changes { $($name:ident($request:ident) = $read:expr,)* } $($others:tt)*) => {
-        #[tonic::async_trait]
+        #[weir_rpc::async_service]
         impl $service for GrpcContext {
             $(async fn $name(&self, call: Request<v1::$request>) -> RpcResult<v1::ApplyResponse> {
                 let session = self.session(&call);

@@ -48,7 +48,7 @@ impl GrpcContext {
     }
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Backup for GrpcContext {
     async fn read_positions(
         &self,

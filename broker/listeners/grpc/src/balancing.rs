@@ -50,7 +50,7 @@ fn to_wire(balance: Balance) -> v1::Balance {
     }
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Balancing for GrpcContext {
     async fn get_balance(&self, request: Request<v1::GetBalanceRequest>) -> RpcResult<v1::Balance> {
         let balance = self.broker.balance(&self.session(&request)).await.or_status()?;

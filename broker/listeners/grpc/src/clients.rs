@@ -94,7 +94,7 @@ impl GrpcContext {
     }
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Connections for GrpcContext {
     async fn list_connections(
         &self,

@@ -55,7 +55,7 @@ impl GrpcContext {
     }
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Exchanges for GrpcContext {
     async fn apply_exchange(
         &self,

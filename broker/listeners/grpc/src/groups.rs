@@ -136,7 +136,7 @@ impl GrpcContext {
     }
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Groups for GrpcContext {
     async fn list_groups(
         &self,

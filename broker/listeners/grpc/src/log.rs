@@ -97,7 +97,7 @@ impl GrpcContext {
     }
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Log for GrpcContext {
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> RpcResult<v1::FetchResponse> {
         let Follow { session, answers, from, limits, .. } =

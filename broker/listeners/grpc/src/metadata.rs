@@ -294,7 +294,7 @@ async fn describe_page(
     (out, None)
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Metadata for GrpcContext {
     async fn get(
         &self,

@@ -27,7 +27,7 @@ pub(crate) fn record(m: v1::Message) -> Record {
 
 type AckStream = Pin<Box<dyn Stream<Item = Result<v1::PublishAck, Status>> + Send>>;
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Publisher for GrpcContext {
     async fn publish(
         &self,

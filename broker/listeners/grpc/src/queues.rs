@@ -57,7 +57,7 @@ async fn definitions(
     Ok(all)
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Queues for GrpcContext {
     async fn declare_definitions(
         &self,

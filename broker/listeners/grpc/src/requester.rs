@@ -22,7 +22,7 @@ const UNREAD_MAX: usize = 128;
 /// Largest reply with its headers, in bytes: a value of 1 MiB and 64 KiB for the rest.
 const MESSAGE_BYTES_MAX: usize = (1 << 20) + (64 << 10);
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Requester for GrpcContext {
     type InboxStream =
         Pin<Box<dyn futures::Stream<Item = Result<v1::InboxMessage, Status>> + Send>>;

@@ -27,7 +27,7 @@ pub(crate) fn login<T>(request: &Request<T>) -> Result<Arc<Login>, Status> {
     request.extensions().get().cloned().ok_or_else(missing).or_status()
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Session for GrpcContext {
     async fn who_am_i(&self, request: Request<v1::WhoAmIRequest>) -> RpcResult<v1::WhoAmIResponse> {
         let login = login(&request)?;

@@ -177,7 +177,7 @@ macro_rules! at_leader {
     }};
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Subscriber for GrpcContext {
     type StreamingPullStream = Pin<Box<dyn Stream<Item = Result<v1::PullResponse, Status>> + Send>>;
 

@@ -128,7 +128,7 @@ impl GrpcContext {
     }
 }
 
-#[tonic::async_trait]
+#[weir_rpc::async_service]
 impl Transactions for GrpcContext {
     async fn init_transactions(
         &self,

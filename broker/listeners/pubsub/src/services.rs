@@ -62,7 +62,7 @@ macro_rules! service {
         listings { $($list:ident($query:ident) -> $page:ident,)* }
         $($others:tt)*
     ) => {
-        #[tonic::async_trait]
+        #[weir_rpc::async_service]
         impl $service for Services {
             $(async fn $call(&self, sent: Request<wire::$request>) -> RpcResult<wire::$response> {
                 let (call, request) = PubsubCall::begin(&self.0, sent)?;

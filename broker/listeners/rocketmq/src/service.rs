@@ -82,7 +82,7 @@ macro_rules! service {
         streams { $($read:ident($query:ident) -> $part:ident = $from:ident,)* }
         $($others:tt)*
     ) => {
-        #[tonic::async_trait]
+        #[weir_rpc::async_service]
         impl MessagingService for Service {
             $(async fn $method(&self, request: Request<$request>) -> RpcResult<$response> {
                 let (call, request) = self.begin(request)?;

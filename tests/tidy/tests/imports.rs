@@ -352,6 +352,57 @@ fn only_the_decoder_of_forwarded_calls_trusts_their_sender() {
     assert_eq!(users, ["broker/rpc/src/forwarded.rs"]);
 }
 
+/// Returns the rows of the diagram in ARCHITECTURE.md: some crates, and the targets of their arrow.
+fn diagram() -> Vec<(BTreeSet<String>, BTreeSet<String>)> {
+    let crate_of_folder = |folder| match folder {
+        "server" => "broker",
+        "push" => "webhook",
+        "backup" => "backup-file",
+        "names" => "pattern",
+        "logging" => "stderr",
+        other => other,
+    };
+
+    let page = read("ARCHITECTURE.md");
+    let (_, section) = page.split_once("### The broker").expect("the section of the diagram");
+    let block = section.split("```").nth(1).and_then(|block| block.strip_prefix("text\n"));
+    let rows = block.expect("a diagram").replace(",\n", ",").replace([' ', '─'], "");
+
+    let crates = |list| str::split_terminator(list, ',').map(crate_of_folder).map(String::from);
+    let parse = |row| {
+        let (importers, imported) = str::split_once(row, '▶').unwrap_or((row, ""));
+        (crates(importers).collect(), crates(imported).collect())
+    };
+    rows.lines().map(parse).collect()
+}
+
+#[test]
+fn the_diagram_has_each_crate_of_the_broker_above_its_imports() {
+    let graph: Graph = IMPORTS
+        .iter()
+        .map(|(name, imports)| {
+            (name.to_string(), imports.split_whitespace().map(String::from).collect())
+        })
+        .collect();
+    let below = |name| reachable(&graph, name, |_| false);
+
+    let mut lower_rows = below("broker");
+    lower_rows.insert("broker");
+    for (importers, arrow) in diagram() {
+        for name in &importers {
+            assert!(lower_rows.remove(name.as_str()), "{name} is no further crate of the broker");
+        }
+
+        for name in &importers {
+            let indirect = BTreeSet::from_iter(graph[name].iter().flat_map(|other| below(other)));
+            let direct = graph[name].iter().filter(|other| !indirect.contains(other.as_str()));
+            assert_eq!(arrow, direct.cloned().collect(), "the arrow of {name}");
+            assert!(arrow.iter().all(|other| lower_rows.contains(other.as_str())), "{name} is low");
+        }
+    }
+    assert!(lower_rows.is_empty(), "the diagram lacks {lower_rows:?}");
+}
+
 /// See `broker/rpc/macros` for the cost of `async_trait`.
 #[test]
 fn no_service_of_a_broker_uses_async_trait() {

@@ -390,14 +390,19 @@ fn the_diagram_has_each_crate_of_the_broker_above_its_imports() {
     lower_rows.insert("broker");
     for (importers, arrow) in diagram() {
         for name in &importers {
-            assert!(lower_rows.remove(name.as_str()), "{name} is no further crate of the broker");
+            assert!(
+                lower_rows.remove(name.as_str()),
+                "{name} is listed twice, or is not a crate of the broker"
+            );
         }
 
         for name in &importers {
             let indirect = BTreeSet::from_iter(graph[name].iter().flat_map(|other| below(other)));
             let direct = graph[name].iter().filter(|other| !indirect.contains(other.as_str()));
             assert_eq!(arrow, direct.cloned().collect(), "the arrow of {name}");
-            assert!(arrow.iter().all(|other| lower_rows.contains(other.as_str())), "{name} is low");
+
+            let is_above = arrow.iter().all(|other| lower_rows.contains(other.as_str()));
+            assert!(is_above, "{name} must be above its imports");
         }
     }
     assert!(lower_rows.is_empty(), "the diagram lacks {lower_rows:?}");
@@ -407,7 +412,7 @@ fn the_diagram_has_each_crate_of_the_broker_above_its_imports() {
 #[test]
 fn no_service_of_a_broker_uses_async_trait() {
     let mut users = files(&[".rs"]);
-    users.retain(|file| file.starts_with("broker/") && !file.contains("/gen/"));
+    users.retain(|file| file.starts_with("broker/"));
     users.retain(|file| identifiers(&code(file)).any(|name| name == "async_trait"));
     assert!(users.is_empty(), "use `weir_rpc::async_service` in {users:?}");
 }

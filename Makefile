@@ -55,7 +55,7 @@ help: ## list these commands
 run: override WEIR_BIN_DIR := $(QUICK_DIR)
 run: deps ## build weir without optimization, start an embedded broker, publish and consume
 	$(call room,$(QUICK_DIR),3)
-	@[ -x '$(WEIR_BIN_DIR)/weir' ] || echo "compiling weir and its dependencies, the first time only: about 4 minutes on two cores"
+	@[ -x '$(WEIR_BIN_DIR)/weir' ] || echo "compiling weir and its dependencies, the first time only: 4 to 11 minutes on two cores"
 	@./broker/store/rocksdb.sh quick > /dev/null
 	CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0 cargo build --locked -p weir-cli --no-default-features --features broker
 	./examples/run.sh

@@ -131,14 +131,19 @@ fn dependencies() -> Graph {
     packages.iter().map(|p| (name(p), imported(p))).collect()
 }
 
+/// Returns [`IMPORTS`], with a prefix before each name.
+fn declared_imports(prefix: &str) -> Graph {
+    let full = |name: &str| format!("{prefix}{name}");
+    IMPORTS
+        .iter()
+        .map(|(of, names)| (full(of), names.split_whitespace().map(full).collect()))
+        .collect()
+}
+
 #[test]
 fn every_crate_and_every_import_within_the_workspace_is_declared() {
     let all = dependencies();
-    let full = |name: &str| format!("weir-{name}");
-    let declared: Graph = IMPORTS
-        .iter()
-        .map(|(of, names)| (full(of), names.split_whitespace().map(full).collect()))
-        .collect();
+    let declared = declared_imports("weir-");
     for (name, imports) in &all {
         let own = imports.iter().filter(|other| all.contains_key(*other)).cloned().collect();
         assert_eq!(Some(&own), declared.get(name), "the imports of {name} differ from IMPORTS");
@@ -378,12 +383,7 @@ fn diagram() -> Vec<(BTreeSet<String>, BTreeSet<String>)> {
 
 #[test]
 fn the_diagram_has_each_crate_of_the_broker_above_its_imports() {
-    let graph: Graph = IMPORTS
-        .iter()
-        .map(|(name, imports)| {
-            (name.to_string(), imports.split_whitespace().map(String::from).collect())
-        })
-        .collect();
+    let graph = declared_imports("");
     let below = |name| reachable(&graph, name, |_| false);
 
     let mut lower_rows = below("broker");

@@ -9,11 +9,12 @@ here=$(cd "$(dirname "$0")" && pwd)
 out=${1:?folder} bin=${2:-$1} kubernetes=${KUBERNETES:-1.34.3}
 for conda in micromamba mamba conda ''; do command -v "$conda" >/dev/null && break; done
 install() { # FOLDER PACKAGE=VERSION…
-  [ ! -e "$out/$1/conda-meta/history" ] || return 0
+  [ ! -e "$out/$1/installed" ] || return 0
   [ -n "$conda" ] || { echo "please install micromamba first (https://mamba.readthedocs.io), or set KUBECONFIG and WEIR_IMAGE"; exit 1; }
   echo "installing ${*:2}"
   rm -rf "${out:?}/$1"
   "$conda" create --quiet --yes --prefix "$out/$1" --override-channels --channel conda-forge "${@:2}" >&2
+  touch "$out/$1/installed"
 }
 # Without optimization, which compiles faster. Both programs use the same version of Kubernetes' client, which is compiled once.
 compile() { # PROGRAM, from the current folder

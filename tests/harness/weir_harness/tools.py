@@ -47,7 +47,9 @@ def node_project(project: Path) -> Path:
 
 def conda_prefix(program: str) -> Path:
     prefix = CACHE / f"tools/{program}-{VERSIONS[program]}"
-    if not (prefix / "bin" / program).exists():
+    if not (prefix / "installed").exists():
+        shutil.rmtree(prefix, ignore_errors=True)
         flags = ["--quiet", "--yes", "--override-channels", "--channel=conda-forge"]
         _install("micromamba", "create", *flags, "--prefix", prefix, f"{program}={VERSIONS[program]}")
+        (prefix / "installed").touch()
     return prefix

@@ -13,6 +13,9 @@ endif
 ifneq ($(shell tr -d 0-9 <<< '$(SEED)'),)
 $(error SEED is '$(SEED)'; use a whole number)
 endif
+ifneq ($(findstring i,$(firstword -$(MAKEFLAGS))),)
+$(error with -i, tests would pass after a failed build; leave it out)
+endif
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # Tests and the programs that they start are compiled in the quick profile `test`. All commands select the whole workspace and a
 # test: Cargo unifies features over what is selected, so another selection would compile many dependencies again.
@@ -45,6 +48,8 @@ export PATH := $(TOOLS)/bin:$(PATH)
 unexport WEIR_CONTEXT WEIR_SERVER WEIR_CA_FILE WEIR_TLS_SERVER_NAME WEIR_TOKEN_FILE WEIR_CERT_FILE WEIR_KEY_FILE WEIR_USER WEIR_PASSWORD_FILE
 SUITES := $(shell sed -n 's/^\[\([a-z0-9-]*\)\]$$/\1/p' tests/suites.toml)
 
+# Prerequisites name missing tools before others compile, and apt runs only once at a time. Cargo uses all cores by itself.
+.NOTPARALLEL:
 .PHONY: $(SUITES) $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' Makefile) programs-amd64 programs-arm64
 
 help: ## list these commands

@@ -13,12 +13,19 @@ COUNTS = (
     *("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS"),
     *(f"{kind}_RUNS" for kind in ("ARCHIVE", "BALANCE", "DAMAGE", "MISTAKE", "PROMOTION", "TRANSACTION")),
 )
+# With one of these, tests are left out, test another server, or rewrite what they should compare.
+DEVIATIONS = ("ONLY", "SUITE", "SEED", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST", "WEIR_BLESS")
 
 
 def check_counts(variables: Mapping[str, str]) -> None:
     for name in COUNTS:
         if variables.get(name) and not re.fullmatch(r"[1-9][0-9]*", variables[name]):
             sys.exit(f"{name} is '{variables[name]}'; use a whole number from 1 on")
+
+
+def deviations(variables: Mapping[str, str]) -> list[str]:
+    """WEIR_BLESS acts even if it is empty."""
+    return [name for name in DEVIATIONS if variables.get(name) or (name == "WEIR_BLESS" and name in variables)]
 
 
 def interrupt_at_signals() -> None:

@@ -22,7 +22,7 @@ from changes import (
     load_crates,
     reach_of,
 )
-from running import check_counts, interrupt_at_signals, read_record
+from running import check_counts, deviations, interrupt_at_signals, read_record
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 LOGS = TARGET / "test-logs"
@@ -212,6 +212,8 @@ def summary(stages: list[Stage], runs: list[Run], seconds: float) -> str:
     if len(names) > NAMED_FAILURES_MAX:
         lines.append(f"failed: {len(names) - NAMED_FAILURES_MAX} more tests")
 
+    if os.environ.get("NEXTEST_PROFILE") == "unprivileged":
+        lines.append("The tests that need root were skipped.")
     if not failed:
         lines.append(f"All stages passed, in {clock(seconds)}.")
     else:
@@ -236,8 +238,6 @@ def test() -> list[Run]:
     stages = load()
     measured = read_record(DURATIONS)
     print(announce(stages, measured), flush=True)
-    if os.environ.get("NEXTEST_PROFILE") == "unprivileged":
-        print("The tests that need root are skipped.", flush=True)
 
     runs = run_all(stages)
 
@@ -267,8 +267,8 @@ def main() -> None:
     arguments = parser.parse_args()
 
     check_counts(os.environ)
-    if os.environ.get("SEED"):
-        sys.exit("SEED would replace all simulated schedules by one; unset it, or run `make sim`")
+    if names := deviations(os.environ):
+        sys.exit(f"unset {' and '.join(names)} for `make {arguments.verb}`; `make help` lists the commands that run single tests")
 
     interrupt_at_signals()
     try:

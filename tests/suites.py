@@ -14,7 +14,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from changes import ROOT, changed_files, git, is_below
-from running import COUNTS, check_counts, interrupt_at_signals, read_record
+from running import COUNTS, check_counts, deviations, interrupt_at_signals, read_record
 
 RESULTS = Path(os.environ.get("WEIR_CACHE", Path.home() / ".cache/weir")) / "suites"
 PAGE = ROOT / "docs/internals/testing.md"
@@ -29,11 +29,10 @@ ignored_system_tests() { cargo_test --test system -- --ignored --nocapture --tes
 require_match() { ignored_system_tests --list "$@" | grep ': test$' > /dev/null || { echo "no test matches $*"; false; }; }
 """
 TEST_CLUSTER = ("e2e/run.sh", "e2e/src", "e2e/cluster")
-# A run with one of these variables is not the whole suite as planned, so its result is not kept.
+# Besides the deviations, these variables change a suite.
 VARIATIONS = (
-    *("ONLY", "FILES", "SUITE", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST"),
     *COUNTS,
-    *("SEED", "MISTAKES", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
+    *("FILES", "MISTAKES", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
     *("WEIR_SHARDS", "PROGRAM", "DRAIN_SECONDS"),
 )
 # These targets of the Makefile depend on the sources. The others install tools.
@@ -181,6 +180,13 @@ def install_tools(suite: Suite) -> bool:
     return make([target for target in suite.needs if target not in FROM_SOURCES], suite.packages)
 
 
+def is_whole(suite: Suite, variables: dict[str, str], is_root: bool) -> bool:
+    """Tells whether a run is the suite as planned. The result of any other is not kept."""
+    has_other_release = "RELEASED=" in variables.get("MAKEFLAGS", "")  # the Makefile always exports one
+    is_varied = bool(deviations(variables)) or any(map(variables.get, VARIATIONS))
+    return not has_other_release and not is_varied and (is_root or not suite.needs_root())
+
+
 def run(suite: Suite) -> Result:
     print(f"suite {suite.title()}: {suite.subject}", flush=True)
     commit = git("describe", "--always", "--exclude=*", "--dirty= with changes")[0]
@@ -200,8 +206,7 @@ def run(suite: Suite) -> Result:
     passed = is_prepared and passes(command, variables)
     result = Result(time.time(), (time.monotonic() - begun) / 60, passed, commit)
 
-    has_other_release = "RELEASED=" in variables.get("MAKEFLAGS", "")  # the Makefile always exports one
-    if is_prepared and not has_other_programs and not has_other_release and not any(map(variables.get, VARIATIONS)):
+    if is_prepared and not has_other_programs and is_whole(suite, variables, os.geteuid() == 0):
         RESULTS.mkdir(parents=True, exist_ok=True)
         (RESULTS / f"{suite.name}.json").write_text(json.dumps(asdict(result)))
     return result

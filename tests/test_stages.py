@@ -2,6 +2,8 @@
 
 import contextlib
 import io
+import os
+import subprocess
 import tempfile
 import unittest
 from pathlib import Path
@@ -45,6 +47,12 @@ class Lanes(unittest.TestCase):
         self.assertEqual(passed, set())
         self.assertIn("1 of 3 stages failed, and 2 did not run.", output)
 
+    def test_the_summary_says_that_tests_were_skipped_without_root(self):
+        for profile, is_said in ("unprivileged", True), ("default", False):
+            with mock.patch.dict(os.environ, NEXTEST_PROFILE=profile):
+                output, _ = run(("waiting", "true"))
+            self.assertEqual("need root were skipped" in output.partition("Summary")[2], is_said)
+
     def test_lanes_run_at_once(self):
         with tempfile.TemporaryDirectory() as folder:
             meet = f"cd {folder}; touch $OWN; for _ in {{1..600}}; do [ ! -e $OTHER ] || exit 0; sleep 0.1; done; false"
@@ -61,6 +69,26 @@ class Lanes(unittest.TestCase):
         table = [Stage(name, "", lane, 120) for name, lane in zip("abcd", ["first", "waiting", "waiting", "computing"])]
         self.assertEqual(expected_minutes(table, {}), 6)
         self.assertEqual(expected_minutes(table, {"d": 600}), 12)
+
+
+class Refusals(unittest.TestCase):
+    def test_a_variable_that_would_weaken_the_tests_is_named(self):
+        for name, value in ("SEED", "3"), ("ONLY", "stored"), ("WEIR_BLESS", "0"), ("WEIR_BLESS", ""):
+            with (
+                mock.patch.dict(os.environ, {name: value}),
+                mock.patch("sys.argv", ["stages.py", "test"]),
+                mock.patch.object(stages, "test", side_effect=AssertionError("the tests have begun")),
+                self.assertRaisesRegex(SystemExit, f"unset {name} "),
+            ):
+                stages.main()
+
+    def test_make_does_not_ignore_errors(self):
+        def make(*flags):
+            variables = os.environ | {"MAKEFLAGS": ""}
+            return subprocess.run(["make", *flags, "help"], cwd=stages.ROOT, env=variables, capture_output=True, text=True, check=False)
+
+        self.assertIn("with -i", make("-k", "-i").stderr)
+        self.assertEqual(make("--no-print-directory", "ONLY=i").returncode, 0)
 
 
 class Records(unittest.TestCase):

@@ -4,11 +4,11 @@ import unittest
 
 from running import check_counts
 from suites import (
-    VARIATIONS,
     Result,
     Suite,
     affected_by,
     best_fitting,
+    is_whole,
     load,
     longest_waiting,
     runnable,
@@ -81,7 +81,13 @@ class Table(unittest.TestCase):
 
     def test_no_short_part_is_recorded_as_its_suite(self):
         for whole in filter(lambda suite: suite.short, self.SUITES):
-            self.assertTrue(set(whole.short_part([]).variables) & set(VARIATIONS), whole.name)
+            self.assertFalse(is_whole(whole, whole.short_part(whole.paths).variables, is_root=True), whole.name)
+
+    def test_no_run_is_recorded_that_rewrites_its_expectations_or_skips_the_tests_of_root(self):
+        [repeat] = [suite for suite in self.SUITES if suite.name == "repeat"]
+        self.assertTrue(is_whole(repeat, {"ONLY": ""}, is_root=True))
+        self.assertFalse(is_whole(repeat, {"WEIR_BLESS": ""}, is_root=True))
+        self.assertFalse(is_whole(repeat, {}, is_root=False))
 
     def affected(self, file):
         return {suite.name for suite in affected_by(self.SUITES, [file])}
@@ -97,7 +103,7 @@ class Table(unittest.TestCase):
         self.assertEqual(self.affected("e2e/tests/platform.rs"), {"e2e-ipv6", "e2e-oldest"})
 
     def test_only_root_gets_the_suites_that_need_root(self):
-        suites = [suite for suite in self.SUITES if suite.name in ("compat", "memory", "e2e-repair")]
+        suites = [suite for suite in self.SUITES if suite.name in ("compat", "accounting", "memory", "e2e-repair")]
         self.assertEqual(runnable(suites, is_root=True), suites)
         self.assertEqual([suite.name for suite in runnable(suites, is_root=False)], ["compat"])
 

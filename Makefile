@@ -70,12 +70,12 @@ test: test-needs ## run all tests that need no Kubernetes, with one summary at t
 
 check: TEST_GIB := 18
 check: test-needs ## lint and test what the changes since BASE (main) can affect
-	@RUNS=100 ./tests/stages.py check $(or $(BASE),main)
+	@RUNS=$(if $(filter file,$(origin RUNS)),100,$(RUNS)) ./tests/stages.py check $(or $(BASE),main)
 
-system: deps test-room nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
+system: deps valid-counts test-room nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
 	$(NEXTEST) --test system $(ONLY:%='%')
 
-unit: toolchains deps test-room nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
+unit: toolchains deps valid-counts test-room nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
 	RUNS=$(RUNS) $(NEXTEST) --filterset 'not binary(system)' $(ONLY:%='%')
 
 e2e: e2e-needs programs ## test on Kubernetes: the cluster of KUBECONFIG with the image WEIR_IMAGE, or a local one (needs root)
@@ -102,6 +102,9 @@ TEST_GIB := 16
 test-room:
 	$(call room,$(QUICK_DIR),$(TEST_GIB))
 
+valid-counts:
+	@python3 -B tests/running.py
+
 simulation-room:
 	$(call room,$(TARGET_DIR)/simulation,2)
 
@@ -115,7 +118,7 @@ test-tools: deps deps-clients nextest buf
 test-programs: rocksdb
 	$(QUICK_BUILD) --tests $(addprefix --bin ,$(SHIPPED) $(EXAMPLES))
 
-sim: rocksdb ## run simulated schedules: SEED=n repeats one, RUNS=n runs the first n
+sim: deps valid-counts rocksdb ## run simulated schedules: SEED=n repeats one, RUNS=n runs the first n
 	RUNS=$(RUNS) $(TEST) --test seeds -- --nocapture
 	RUNS=$(RUNS) $(TEST) --lib -- --nocapture subscribe::tests::simulation
 

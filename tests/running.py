@@ -1,6 +1,7 @@
-"""What the runners of stages and suites share."""
+"""What the runners of stages and suites share. As a program, it checks the counts in its environment."""
 
 import json
+import os
 import re
 import signal
 import sys
@@ -10,7 +11,7 @@ from typing import Any
 
 # With another value than a positive whole number, a test could pass without doing anything.
 COUNTS = (
-    *("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS"),
+    *("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS", "KILLS", "AWAY", "BACKUP_MIB"),
     *(f"{kind}_RUNS" for kind in ("ARCHIVE", "BALANCE", "DAMAGE", "MISTAKE", "PROMOTION", "TRANSACTION")),
 )
 # With one of these, tests are left out, test another server, or rewrite what they should compare.
@@ -29,10 +30,21 @@ def deviations(variables: Mapping[str, str]) -> list[str]:
 
 
 def interrupt_at_signals() -> None:
-    """Makes the signals that end a program act like Ctrl-C, except those that are ignored, as by nohup."""
-    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+    """Makes the signals that end a program act like Ctrl-C, except those that are ignored, as by nohup.
+
+    Only the first one acts. make repeats a signal that its whole group gets, which would interrupt the clean-up.
+    """
+    is_interrupted = False
+
+    def interrupt(*_: object) -> None:
+        nonlocal is_interrupted
+        if not is_interrupted:
+            is_interrupted = True
+            raise KeyboardInterrupt
+
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
         if signal.getsignal(number) != signal.SIG_IGN:
-            signal.signal(number, signal.default_int_handler)
+            signal.signal(number, interrupt)
 
 
 def read_record(file: Path) -> dict[str, Any]:
@@ -41,3 +53,7 @@ def read_record(file: Path) -> dict[str, Any]:
         return dict(json.loads(file.read_text()))
     except (FileNotFoundError, json.JSONDecodeError):
         return {}
+
+
+if __name__ == "__main__":
+    check_counts(os.environ)

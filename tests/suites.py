@@ -5,6 +5,7 @@ import argparse
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -32,9 +33,10 @@ TEST_CLUSTER = ("e2e/run.sh", "e2e/src", "e2e/cluster")
 # Besides the deviations, these variables change a suite.
 VARIATIONS = (
     *COUNTS,
-    *("FILES", "MISTAKES", "KILLS", "SHARDS", "AWAY", "BROKERS", "BACKUP_MIB"),
-    *("WEIR_SHARDS", "PROGRAM", "DRAIN_SECONDS"),
+    *("FILES", "MISTAKES", "SHARDS", "BROKERS", "WEIR_SHARDS", "PROGRAM", "DRAIN_SECONDS"),
 )
+# These targets of the Makefile only look for the program of their name.
+NOT_INSTALLABLE = ("karapace",)
 # These targets of the Makefile depend on the sources. The others install tools.
 FROM_SOURCES = ("mutation-patterns", "rocksdb", "programs", "example-programs", "build")
 
@@ -69,6 +71,11 @@ class Suite:
 
     def needs_root(self) -> bool:
         return self.starts_cluster() or "needs root" in self.subject
+
+    def lacks(self, is_root: bool) -> list[str]:
+        """Returns what it needs, and make cannot provide."""
+        programs = [name for name in self.needs if name in NOT_INSTALLABLE and not shutil.which(name)]
+        return ["root", *programs] if self.needs_root() and not is_root else programs
 
     def starts_cluster(self) -> bool:
         return "deps-e2e" in self.needs
@@ -126,10 +133,10 @@ def affected_by(suites: list[Suite], changed: list[str]) -> list[Suite]:
 
 def runnable(suites: list[Suite], is_root: bool) -> list[Suite]:
     """Returns the suites that this user can run, and names the others."""
-    barred = [suite.name for suite in suites if suite.needs_root() and not is_root]
-    if barred:
-        print(f"left out, because they need root: {', '.join(barred)}", flush=True)
-    return [suite for suite in suites if suite.name not in barred]
+    for need in "root", *NOT_INSTALLABLE:
+        if barred := [suite.name for suite in suites if need in suite.lacks(is_root)]:
+            print(f"left out, because they need {need}: {', '.join(barred)}", flush=True)
+    return [suite for suite in suites if not suite.lacks(is_root)]
 
 
 def longest_waiting(suites: list[Suite], minutes: float) -> list[Suite]:
@@ -184,7 +191,7 @@ def is_whole(suite: Suite, variables: dict[str, str], is_root: bool) -> bool:
     """Tells whether a run is the suite as planned. The result of any other is not kept."""
     has_other_release = "RELEASED=" in variables.get("MAKEFLAGS", "")  # the Makefile always exports one
     is_varied = bool(deviations(variables)) or any(map(variables.get, VARIATIONS))
-    return not has_other_release and not is_varied and (is_root or not suite.needs_root())
+    return not has_other_release and not is_varied and not suite.lacks(is_root)
 
 
 def run(suite: Suite) -> Result:

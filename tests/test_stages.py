@@ -4,6 +4,7 @@ import contextlib
 import io
 import os
 import subprocess
+import sys
 import tempfile
 import unittest
 from pathlib import Path
@@ -89,6 +90,21 @@ class Refusals(unittest.TestCase):
 
         self.assertIn("with -i", make("-k", "-i").stderr)
         self.assertEqual(make("--no-print-directory", "ONLY=i").returncode, 0)
+
+
+class Signals(unittest.TestCase):
+    def test_a_second_signal_does_not_interrupt_the_clean_up(self):
+        program = """
+import running, signal
+running.interrupt_at_signals()
+try:
+    signal.raise_signal(signal.SIGTERM)
+except KeyboardInterrupt:
+    signal.raise_signal(signal.SIGTERM)
+    signal.raise_signal(signal.SIGINT)
+    print("cleaned up")
+"""
+        self.assertEqual(subprocess.check_output([sys.executable, "-B", "-c", program], cwd=stages.ROOT / "tests"), b"cleaned up\n")
 
 
 class Records(unittest.TestCase):

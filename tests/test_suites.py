@@ -1,6 +1,7 @@
 """Which suites `make long` and `make affected` select."""
 
 import unittest
+from unittest import mock
 
 from running import check_counts
 from suites import (
@@ -106,6 +107,13 @@ class Table(unittest.TestCase):
         suites = [suite for suite in self.SUITES if suite.name in ("compat", "accounting", "memory", "e2e-repair")]
         self.assertEqual(runnable(suites, is_root=True), suites)
         self.assertEqual([suite.name for suite in runnable(suites, is_root=False)], ["compat"])
+
+    def test_a_suite_without_its_program_keeps_no_other_waiting(self):
+        suites = [suite for suite in self.SUITES if suite.name in ("compat", "schema-registry")]
+        with mock.patch("shutil.which", return_value="/bin/karapace"):
+            self.assertEqual(runnable(suites, is_root=True), suites)
+        with mock.patch("shutil.which", return_value=None):
+            self.assertEqual([suite.name for suite in runnable(suites, is_root=True)], ["compat"])
 
 
 if __name__ == "__main__":

@@ -48,7 +48,7 @@ export PATH := $(TOOLS)/bin:$(PATH)
 unexport WEIR_CONTEXT WEIR_SERVER WEIR_CA_FILE WEIR_TLS_SERVER_NAME WEIR_TOKEN_FILE WEIR_CERT_FILE WEIR_KEY_FILE WEIR_USER WEIR_PASSWORD_FILE
 SUITES := $(shell sed -n 's/^\[\([a-z0-9-]*\)\]$$/\1/p' tests/suites.toml)
 
-# Prerequisites name missing tools before others compile, and apt runs only once at a time. Cargo uses all cores by itself.
+# Prerequisites run in order, also with -j: a missing tool is named before anything compiles, and apt never runs twice at once.
 .NOTPARALLEL:
 .PHONY: $(SUITES) $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' Makefile) programs-amd64 programs-arm64
 
@@ -209,7 +209,7 @@ azurite:
 bench: PACKAGES += $(if $(filter all release systems share share-groups kafka-tools kafka-latency rabbitmq-client rocketmq-client,$(WHAT)),default-jdk-headless maven)
 bench: PACKAGES += $(if $(filter all embedded zmq-proxy,$(WHAT)),libzmq3-dev)
 bench: override WEIR_BIN_DIR := $(if $(filter $(QUICK_DIR),$(WEIR_BIN_DIR)),$(SHIPPED_DIR),$(WEIR_BIN_DIR))
-bench: $(if $(filter all nats services,$(WHAT)),go) $(if $(filter all services,$(WHAT)),deps-clients) $(if $(filter all cold-reads,$(WHAT)),weed) build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
+bench: deps valid-counts $(if $(filter all nats services,$(WHAT)),go) $(if $(filter all services,$(WHAT)),deps-clients) $(if $(filter all cold-reads,$(WHAT)),weed) build ## run the measurement WHAT, with ROUNDS (5) and SCALE (1); WHAT=all writes the published figures; without WHAT, list them all
 	cargo build --release --locked --workspace --bin weir-measure --bin weir-bench-embedded
 	$(SHIPPED_DIR)/weir-measure $(or $(WHAT),--help)
 	$(if $(filter all release,$(WHAT)),WEIR_BLESS=1 $(TEST) --bin weir-measure reference_is_current)

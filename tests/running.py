@@ -11,11 +11,14 @@ from typing import Any
 
 # With another value than a positive whole number, a test could pass without doing anything.
 COUNTS = (
-    *("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS", "KILLS", "AWAY", "BACKUP_MIB"),
+    *("MINUTES", "SECONDS_EACH", "ROUNDS", "RUNS", "KILLS", "AWAY", "BACKUP_MIB", "RECORDS", "SCHEDULED", "WEIR_POLICIES"),
+    *("LOAD_SECONDS", "WEIR_LOAD_SECONDS", "WEIR_RENEWAL_SECONDS", "WEIR_TOKEN_SECONDS"),
     *(f"{kind}_RUNS" for kind in ("ARCHIVE", "BALANCE", "DAMAGE", "MISTAKE", "PROMOTION", "TRANSACTION")),
 )
-# With one of these, tests are left out, test another server, or rewrite what they should compare.
-DEVIATIONS = ("ONLY", "SUITE", "SEED", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST", "WEIR_BLESS")
+# These leave tests out, or let them test another server.
+SELECTING = ("ONLY", "SUITE", "SEED", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST")
+# These let tests rewrite what they should compare, even if they are empty.
+REWRITING = ("WEIR_BLESS", "WEIR_RECORD")
 
 
 def check_counts(variables: Mapping[str, str]) -> None:
@@ -24,15 +27,15 @@ def check_counts(variables: Mapping[str, str]) -> None:
             sys.exit(f"{name} is '{variables[name]}'; use a whole number from 1 on")
 
 
-def deviations(variables: Mapping[str, str]) -> list[str]:
-    """WEIR_BLESS acts even if it is empty."""
-    return [name for name in DEVIATIONS if variables.get(name) or (name == "WEIR_BLESS" and name in variables)]
+def weakening(variables: Mapping[str, str]) -> list[str]:
+    """Returns the names of the variables with which a pass would prove less."""
+    return [name for name in SELECTING if variables.get(name)] + [name for name in REWRITING if name in variables]
 
 
 def interrupt_at_signals() -> None:
     """Makes the signals that end a program act like Ctrl-C, except those that are ignored, as by nohup.
 
-    Only the first one acts. make repeats a signal that its whole group gets, which would interrupt the clean-up.
+    make repeats a SIGTERM that its whole group gets. So only Ctrl-C itself can interrupt the clean-up after the first signal.
     """
     is_interrupted = False
 
@@ -42,7 +45,7 @@ def interrupt_at_signals() -> None:
             is_interrupted = True
             raise KeyboardInterrupt
 
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
         if signal.getsignal(number) != signal.SIG_IGN:
             signal.signal(number, interrupt)
 

@@ -22,7 +22,7 @@ from changes import (
     load_crates,
     reach_of,
 )
-from running import check_counts, deviations, interrupt_at_signals, read_record
+from running import check_counts, interrupt_at_signals, read_record, weakening
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 LOGS = TARGET / "test-logs"
@@ -212,7 +212,7 @@ def summary(stages: list[Stage], runs: list[Run], seconds: float) -> str:
     if len(names) > NAMED_FAILURES_MAX:
         lines.append(f"failed: {len(names) - NAMED_FAILURES_MAX} more tests")
 
-    if os.environ.get("NEXTEST_PROFILE") == "unprivileged":
+    if os.environ.get("NEXTEST_PROFILE") == "unprivileged" and len(runs) == len(stages):
         lines.append("The tests that need root were skipped.")
     if not failed:
         lines.append(f"All stages passed, in {clock(seconds)}.")
@@ -267,8 +267,8 @@ def main() -> None:
     arguments = parser.parse_args()
 
     check_counts(os.environ)
-    if names := deviations(os.environ):
-        sys.exit(f"unset {' and '.join(names)} for `make {arguments.verb}`; `make help` lists the commands that run single tests")
+    if names := weakening(os.environ):
+        sys.exit(f"`make {arguments.verb}` would not run its tests as planned; unset {' and '.join(names)}")
 
     interrupt_at_signals()
     try:

@@ -15,7 +15,7 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 from changes import ROOT, changed_files, git, is_below
-from running import COUNTS, check_counts, deviations, interrupt_at_signals, read_record
+from running import COUNTS, check_counts, interrupt_at_signals, read_record, weakening
 
 RESULTS = Path(os.environ.get("WEIR_CACHE", Path.home() / ".cache/weir")) / "suites"
 PAGE = ROOT / "docs/internals/testing.md"
@@ -30,12 +30,12 @@ ignored_system_tests() { cargo_test --test system -- --ignored --nocapture --tes
 require_match() { ignored_system_tests --list "$@" | grep ': test$' > /dev/null || { echo "no test matches $*"; false; }; }
 """
 TEST_CLUSTER = ("e2e/run.sh", "e2e/src", "e2e/cluster")
-# Besides the deviations, these variables change a suite.
+# These variables change a suite, besides those that weaken any test.
 VARIATIONS = (
     *COUNTS,
     *("FILES", "MISTAKES", "SHARDS", "BROKERS", "WEIR_SHARDS", "PROGRAM", "DRAIN_SECONDS"),
 )
-# These targets of the Makefile only look for the program of their name.
+# Programs that only single suites need, and that make cannot install.
 NOT_INSTALLABLE = ("karapace",)
 # These targets of the Makefile depend on the sources. The others install tools.
 FROM_SOURCES = ("mutation-patterns", "rocksdb", "programs", "example-programs", "build")
@@ -73,7 +73,7 @@ class Suite:
         return self.starts_cluster() or "needs root" in self.subject
 
     def lacks(self, is_root: bool) -> list[str]:
-        """Returns what it needs, and make cannot provide."""
+        """Returns its missing needs among root and the programs of NOT_INSTALLABLE."""
         programs = [name for name in self.needs if name in NOT_INSTALLABLE and not shutil.which(name)]
         return ["root", *programs] if self.needs_root() and not is_root else programs
 
@@ -190,7 +190,7 @@ def install_tools(suite: Suite) -> bool:
 def is_whole(suite: Suite, variables: dict[str, str], is_root: bool) -> bool:
     """Tells whether a run is the suite as planned. The result of any other is not kept."""
     has_other_release = "RELEASED=" in variables.get("MAKEFLAGS", "")  # the Makefile always exports one
-    is_varied = bool(deviations(variables)) or any(map(variables.get, VARIATIONS))
+    is_varied = bool(weakening(variables)) or any(map(variables.get, VARIATIONS))
     return not has_other_release and not is_varied and not suite.lacks(is_root)
 
 

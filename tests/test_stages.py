@@ -74,12 +74,12 @@ class Lanes(unittest.TestCase):
 
 class Refusals(unittest.TestCase):
     def test_a_variable_that_would_weaken_the_tests_is_named(self):
-        for name, value in ("SEED", "3"), ("ONLY", "stored"), ("WEIR_BLESS", "0"), ("WEIR_BLESS", ""):
+        for name, value in ("SEED", "3"), ("ONLY", "stored"), ("WEIR_BLESS", "0"), ("WEIR_RECORD", ""):
             with (
                 mock.patch.dict(os.environ, {name: value}),
                 mock.patch("sys.argv", ["stages.py", "test"]),
                 mock.patch.object(stages, "test", side_effect=AssertionError("the tests have begun")),
-                self.assertRaisesRegex(SystemExit, f"unset {name} "),
+                self.assertRaisesRegex(SystemExit, f"unset {name}$"),
             ):
                 stages.main()
 
@@ -93,7 +93,7 @@ class Refusals(unittest.TestCase):
 
 
 class Signals(unittest.TestCase):
-    def test_a_second_signal_does_not_interrupt_the_clean_up(self):
+    def test_a_repeated_sigterm_does_not_interrupt_the_clean_up(self):
         program = """
 import running, signal
 running.interrupt_at_signals()
@@ -101,7 +101,6 @@ try:
     signal.raise_signal(signal.SIGTERM)
 except KeyboardInterrupt:
     signal.raise_signal(signal.SIGTERM)
-    signal.raise_signal(signal.SIGINT)
     print("cleaned up")
 """
         self.assertEqual(subprocess.check_output([sys.executable, "-B", "-c", program], cwd=stages.ROOT / "tests"), b"cleaned up\n")

@@ -84,7 +84,7 @@ class Table(unittest.TestCase):
         for whole in filter(lambda suite: suite.short, self.SUITES):
             self.assertFalse(is_whole(whole, whole.short_part(whole.paths).variables, is_root=True), whole.name)
 
-    def test_no_run_is_recorded_that_rewrites_its_expectations_or_skips_the_tests_of_root(self):
+    def test_no_run_is_recorded_that_rewrites_its_expectations_or_skips_the_tests_that_need_root(self):
         [repeat] = [suite for suite in self.SUITES if suite.name == "repeat"]
         self.assertTrue(is_whole(repeat, {"ONLY": ""}, is_root=True))
         self.assertFalse(is_whole(repeat, {"WEIR_BLESS": ""}, is_root=True))

@@ -29,7 +29,7 @@ class Installation(unittest.TestCase):
         variables = os.environ | {"PATH": str(self.path), "IS_KILLED": is_killed}
         return subprocess.run([SCRIPT, "node", "22", self.tools], env=variables, capture_output=True, text=True, check=False)
 
-    def test_an_interrupted_one_is_repeated_and_a_whole_one_is_not(self):
+    def test_an_interrupted_installation_is_repeated_and_a_whole_one_is_not(self):
         (self.path / "micromamba").write_text(MICROMAMBA)
         (self.path / "micromamba").chmod(0o755)
         self.assertNotEqual(self.install(is_killed="yes").returncode, 0)

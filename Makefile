@@ -72,7 +72,7 @@ check: TEST_GIB := 18
 check: test-needs ## lint and test what the changes since BASE (main) can affect
 	@RUNS=$(if $(filter file,$(origin RUNS)),100,$(RUNS)) ./tests/stages.py check $(or $(BASE),main)
 
-system: deps valid-counts test-room nextest programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
+system: deps valid-counts test-room nextest quick-jq programs ## run the system tests, or with ONLY=NAME those that have NAME in their names
 	$(NEXTEST) --test system $(ONLY:%='%')
 
 unit: toolchains deps valid-counts test-room nextest buf programs ## run the other tests in Rust, or with ONLY=NAME those that have NAME in their names
@@ -113,7 +113,7 @@ test-needs: toolchains test-room
 	@./.ci/room "$${TMPDIR:-/tmp}" 4 "set TMPDIR to a folder on another disk"
 
 test-tools: MORE_PACKAGES := $(PACKAGES_CLIENTS) skopeo
-test-tools: deps deps-clients nextest buf
+test-tools: deps deps-clients nextest buf quick-jq
 
 test-programs: rocksdb
 	$(QUICK_BUILD) --tests $(addprefix --bin ,$(SHIPPED) $(EXAMPLES))
@@ -130,6 +130,10 @@ cargo-deny:
 
 nextest:
 	@./.ci/tool cargo-nextest 0.9.132 $(TOOLS)
+
+# The tests of stored data start jq thousands of times, and its version 1.6 is slow to start.
+quick-jq:
+	@[ "$$(jq --version)" != jq-1.6 ] || ! command -v micromamba > /dev/null || ./.ci/tool jq 1.7.1 $(TOOLS)
 
 ##@ Suites that CI omits
 # Commit of the last release.

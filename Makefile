@@ -205,8 +205,7 @@ weed:
 	@./.ci/tool weed 4.18 $(TOOLS)
 
 # This version runs on Node 20.
-azurite:
-	@$(HAS_NODE) || ./.ci/tool node 22 $(TOOLS)
+azurite: node
 	@./.ci/tool azurite-blob 3.35.0 $(TOOLS)
 
 # NATS needs Go, too, in a newer version than Debian has.
@@ -227,7 +226,7 @@ docs: ## build the documentation as a book: target/book/index.html
 	mdbook build docs
 
 generate: export WEIR_BLESS := 1
-generate: check-generated ## write the gRPC code, the resource definitions and the manual's tables and examples
+generate: go python check-generated ## write the gRPC code, the resource definitions and the manual's tables and examples
 	./clients/generate.sh
 	./tests/differential/intended.py
 check-generated: rocksdb
@@ -306,19 +305,21 @@ deps:
 	@command -v cargo > /dev/null || { echo "please install Rust first (https://rustup.rs)"; exit 1; }
 	$(call install,$(PACKAGES) $(MORE_PACKAGES))
 
-deps-clients:
+deps-clients: node
 	$(call install,$(PACKAGES_CLIENTS))
+
+node:
 	@$(HAS_NODE) || ./.ci/tool node 22 $(TOOLS)
 
 e2e-needs: $(if $(KUBECONFIG),given-cluster,deps-e2e)
 
-given-cluster:
+given-cluster: node
 	@[ -n "$${WEIR_IMAGE:-}" ] || { echo "KUBECONFIG is set, so the tests would install Weir in that cluster. Unset it to use a local one," \
 	  "or set WEIR_IMAGE to the image to test, NAME:TAG, as its nodes know it."; exit 1; }
 	@for tool in helm kubectl prometheus promtool; do \
 	  command -v $$tool > /dev/null || { echo "please install $$tool first (Debian: prometheus; Helm: https://helm.sh)"; exit 1; }; done
 
-deps-e2e: go
+deps-e2e: go node
 	@[ "$$(id -u)" = 0 ] || { echo "a local Kubernetes needs root; or set KUBECONFIG and WEIR_IMAGE"; exit 1; }
 	@type -P micromamba mamba conda | grep -q . || { echo "please install micromamba first (https://mamba.readthedocs.io)"; exit 1; }
 	$(call install,$(PACKAGES_E2E))

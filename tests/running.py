@@ -17,6 +17,8 @@ COUNTS = (
 )
 # These leave tests out, or let them test another server.
 SELECTING = ("ONLY", "SUITE", "SEED", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST")
+# With these, the tools that run the tests repeat, omit or rewrite them.
+OF_TOOLS = ("NEXTEST_RETRIES", "PYTEST_ADDOPTS", "PROPTEST_CASES", "INSTA_UPDATE", "INSTA_FORCE_PASS")
 # These let tests rewrite what they should compare, even if they are empty.
 REWRITING = ("WEIR_BLESS", "WEIR_RECORD")
 
@@ -29,7 +31,7 @@ def check_counts(variables: Mapping[str, str]) -> None:
 
 def weakening(variables: Mapping[str, str]) -> list[str]:
     """Returns the names of the variables with which a pass would prove less."""
-    return [name for name in SELECTING if variables.get(name)] + [name for name in REWRITING if name in variables]
+    return [name for name in (*SELECTING, *OF_TOOLS) if variables.get(name)] + [name for name in REWRITING if name in variables]
 
 
 def interrupt_at_signals() -> None:

@@ -74,7 +74,7 @@ class Lanes(unittest.TestCase):
 
 class Refusals(unittest.TestCase):
     def test_a_variable_that_would_weaken_the_tests_is_named(self):
-        for name, value in ("SEED", "3"), ("ONLY", "stored"), ("WEIR_BLESS", "0"), ("WEIR_RECORD", ""):
+        for name, value in ("SEED", "3"), ("ONLY", "stored"), ("NEXTEST_RETRIES", "5"), ("WEIR_BLESS", "0"), ("WEIR_RECORD", ""):
             with (
                 mock.patch.dict(os.environ, {name: value}),
                 mock.patch("sys.argv", ["stages.py", "test"]),

@@ -22,7 +22,7 @@ from changes import (
     load_crates,
     reach_of,
 )
-from running import check_counts, interrupt_at_signals, read_record, weakening
+from running import COUNTS, check_counts, interrupt_at_signals, read_record, weakening
 
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 LOGS = TARGET / "test-logs"
@@ -34,6 +34,7 @@ PROCESSOR_SECONDS_MAX = 2400
 # CI shows only the last 20 lines, and they must hold the summary.
 NAMED_FAILURES_MAX = 6
 SHOWN_LINES = 80
+PLANNED_RUNS = "RUNS=1000"  # the Makefile always sets it
 
 
 @dataclass
@@ -199,6 +200,11 @@ def run_lanes(stages: list[Stage], begun: float) -> list[Run]:
     return ended
 
 
+def changed_counts() -> list[str]:
+    settings = (f"{name}={os.environ[name]}" for name in COUNTS if os.environ.get(name))
+    return [setting for setting in settings if setting != PLANNED_RUNS]
+
+
 def summary(stages: list[Stage], runs: list[Run], seconds: float) -> str:
     failed = [run for run in runs if not run.has_passed()]
     lines = []
@@ -214,6 +220,8 @@ def summary(stages: list[Stage], runs: list[Run], seconds: float) -> str:
 
     if os.environ.get("NEXTEST_PROFILE") == "unprivileged" and len(runs) == len(stages):
         lines.append("The tests that need root were skipped.")
+    if settings := changed_counts():
+        lines.append(f"The tests ran with {' '.join(settings)}.")
     if not failed:
         lines.append(f"All stages passed, in {clock(seconds)}.")
     else:
@@ -241,9 +249,10 @@ def test() -> list[Run]:
 
     runs = run_all(stages)
 
-    measured |= {run.stage.name: run.seconds for run in runs if run.has_passed()}
-    DURATIONS.parent.mkdir(parents=True, exist_ok=True)
-    DURATIONS.write_text(json.dumps(measured))
+    if not changed_counts():
+        measured |= {run.stage.name: run.seconds for run in runs if run.has_passed()}
+        DURATIONS.parent.mkdir(parents=True, exist_ok=True)
+        DURATIONS.write_text(json.dumps(measured))
     return runs
 
 

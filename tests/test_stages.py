@@ -54,6 +54,12 @@ class Lanes(unittest.TestCase):
                 output, _ = run(("waiting", "true"))
             self.assertEqual("need root were skipped" in output.partition("Summary")[2], is_said)
 
+    def test_the_summary_names_changed_counts(self):
+        with mock.patch.dict(os.environ, RUNS="1000", KILLS="1"):
+            output, _ = run(("waiting", "true"))
+        self.assertIn("KILLS=1", output)
+        self.assertNotIn(" RUNS=", output)
+
     def test_lanes_run_at_once(self):
         with tempfile.TemporaryDirectory() as folder:
             meet = f"cd {folder}; touch $OWN; for _ in {{1..600}}; do [ ! -e $OTHER ] || exit 0; sleep 0.1; done; false"

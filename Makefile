@@ -1,6 +1,6 @@
 # Commands for CI and developers. Each installs its dependencies; `make help` lists them.
 SHELL := /bin/bash
-PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind curl kcat rsync shellcheck python3-venv xz-utils
+PACKAGES := clang libclang-dev cmake make g++ pkg-config iproute2 iptables jq valgrind curl git kcat rsync shellcheck python3-venv xz-utils
 # pip compiles the tests' Qpid Proton client, with TLS.
 PACKAGES += python3-dev libssl-dev
 # For the Java library, and the certificates of the libraries' tests.

@@ -16,7 +16,7 @@ COUNTS = (
     *(f"{kind}_RUNS" for kind in ("ARCHIVE", "BALANCE", "DAMAGE", "MISTAKE", "PROMOTION", "TRANSACTION")),
 )
 # These leave tests out, or let them test another server.
-SELECTING = ("ONLY", "SUITE", "SEED", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST")
+SELECTING = ("ONLY", "SUITE", "SEED", "ADAPTERS", "SCENARIOS", "LANGUAGES", "AGAINST", "BUILD_PREFIX")
 # With these, the tools that run the tests repeat, omit or rewrite them.
 OF_TOOLS = ("NEXTEST_RETRIES", "PYTEST_ADDOPTS", "PROPTEST_CASES", "INSTA_UPDATE", "INSTA_FORCE_PASS")
 # These let tests rewrite what they should compare, even if they are empty.

@@ -167,6 +167,26 @@ fn a_subscription_is_paused_looked_into_and_purged() {
 }
 
 #[test]
+fn a_seek_needs_a_confirmation_if_the_quota_would_remove_an_unacknowledged_message() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create t --partitions 1");
+    weir(c, "subscription create s --topic t --mode shared --backlog-quota-messages 3");
+    publish(c, "t", "waits");
+    for (offset, value) in (1..).zip(["a", "b", "c", "d"]) {
+        publish(c, "t", value);
+        weir(c, &format!("subscription skip s --partition 0 --offset {offset} --yes"));
+    }
+
+    fails(c, "subscription seek s --to earliest", 1, "never acknowledged");
+    assert_eq!(values(c, "subscription peek s"), "waits");
+
+    weir(c, "subscription alter s --backlog-quota-messages 5");
+    let (code, _, said) = run(c, &["subscription", "seek", "s", "--to", "earliest"], "");
+    assert!(code == 0 && said.contains("count for the limits"), "{code}: {said}");
+    assert_eq!(values(c, "subscription peek s"), "waits a b c d");
+}
+
+#[test]
 fn records_are_deleted_only_after_confirmation_and_if_nobody_needs_them() {
     let c = &Cluster::start(1);
     weir(c, "topic create t");

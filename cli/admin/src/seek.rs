@@ -93,11 +93,57 @@ impl Move {
         self.end.saturating_sub(self.to)
     }
 
+    /// Returns true if a quota that drops the oldest messages can reach an unacknowledged one,
+    /// because the acknowledged messages after it count again.
+    fn displaces_backlog(&self, quota: u64) -> bool {
+        self.backlog > 0
+            && self.acked_above > 0
+            && self.end.saturating_sub(self.from.max(self.to)) > quota
+    }
+
     /// Returns false if `repeated` and `skipped` are upper bounds, because it is unknown on which
     /// side of the new position the acknowledged messages are.
     pub fn is_exact(&self) -> bool {
         self.acked_above == 0 || self.to <= self.from.saturating_add(1) || self.to == self.end
     }
+}
+
+/// What the limits of a subscription do to the messages that a seek brings back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LimitWarning {
+    pub text: String,
+    /// True if the quota can remove messages that were never acknowledged.
+    pub loses_backlog: bool,
+}
+
+/// Returns the warning for a seek, if the subscription or its policy limits the backlog. `moves`
+/// is empty if they are unknown.
+pub fn limit_warning(of: &v1::Subscription, moves: &[Move]) -> Option<LimitWarning> {
+    let spec = of.effective_spec()?;
+    let is_limited = spec.message_ttl_ms.is_some() || spec.backlog_quota.is_some();
+    let brings_back = moves.is_empty() || moves.iter().any(|one| one.repeated() > 0);
+    if !is_limited || !brings_back {
+        return None;
+    }
+
+    // A quota of bytes already counts the acknowledged messages after the position.
+    let quota = spec.backlog_quota.filter(|quota| !quota.refuse_publish).and_then(|q| q.messages);
+    let loses_backlog = quota.is_some_and(|n| moves.iter().any(|one| one.displaces_backlog(n)));
+
+    let effect = if loses_backlog {
+        "The backlog quota can then remove messages that were never acknowledged."
+    } else {
+        "These may remove them again, or refuse publishes."
+    };
+    let policy =
+        of.policy.as_ref().map(|policy| format!(" or in its queue policy {}", policy.name));
+    let text = format!(
+        "The messages that this seek brings back count for the limits of {}. {effect} To avoid \
+         that, first raise messageTtl and backlogQuota in the subscription{}.",
+        of.name,
+        policy.unwrap_or_default()
+    );
+    Some(LimitWarning { text, loses_backlog })
 }
 
 fn refused(code: Code, reason: &str, message: String) -> Error {
@@ -244,6 +290,34 @@ async fn reset(client: &Client, group: &str, moves: Vec<Move>) -> Result<Vec<Mov
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_quota_displaces_the_backlog_only_if_it_reaches_an_unacknowledged_message() {
+        // The message at the position is unacknowledged, and the three after it are acknowledged.
+        let back = Move { from: 5, to: 0, end: 9, backlog: 1, acked_above: 3, ..Move::default() };
+        assert!(back.displaces_backlog(3));
+        assert!(!back.displaces_backlog(4));
+        assert!(!Move { to: 7, ..back.clone() }.displaces_backlog(3));
+        assert!(!Move { from: 9, backlog: 0, acked_above: 0, ..back }.displaces_backlog(3));
+    }
+
+    #[test]
+    fn a_warning_names_the_policy_that_limits_the_backlog() {
+        let quota = v1::BacklogQuota { messages: Some(3), ..Default::default() };
+        let limited = v1::SubscriptionSpec { backlog_quota: Some(quota), ..Default::default() };
+        let policy = v1::PolicyEffect { name: "cap".into(), spec: Some(limited), queue: None };
+        let plain = v1::Subscription { spec: Some(Default::default()), ..Default::default() };
+        let queue = v1::Subscription { policy: Some(policy), ..plain.clone() };
+        let back = Move { to: 0, end: 7, backlog: 1, acked_above: 6, ..Move::default() };
+        let forward = Move { to: 7, ..back.clone() };
+
+        let back = [back];
+        let warning = limit_warning(&queue, &back).unwrap();
+        assert!(warning.loses_backlog && warning.text.contains("queue policy cap"), "{warning:?}");
+        assert!(!limit_warning(&queue, &[]).unwrap().loses_backlog);
+        assert_eq!(limit_warning(&queue, &[forward]), None);
+        assert_eq!(limit_warning(&plain, &back), None);
+    }
 
     #[test]
     fn the_figures_of_a_move_are_exact_or_upper_bounds() {

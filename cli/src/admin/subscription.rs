@@ -79,10 +79,7 @@ pub(crate) async fn subscription(
             output.done(format_args!("subscription {name} deleted"), json)?;
         }
         Subscription::Seek { of: SubscriptionName { name }, to, to_snapshot, confirm } => {
-            if confirm.asks() {
-                confirm.require(removal::of_seek(client, &name, to).await?, output)?;
-            }
-            seek(client, &name, to, to_snapshot, output).await?;
+            seek(client, &name, to, to_snapshot, confirm, output).await?;
             output.done(
                 format_args!("{name} moved"),
                 json!({"name": client.full_name(&name), "moved": true}),

@@ -10,7 +10,7 @@ use crate::html::table::Table;
 use crate::visit::Visit;
 use maud::{Markup, html};
 use weir_admin::modes::adopted_group;
-use weir_admin::seek::{Move, Seek, Target};
+use weir_admin::seek::{Move, Seek, Target, limit_warning};
 use weir_client::consumer::From;
 
 const PLACES: [(&str, &str); 4] = [
@@ -76,6 +76,10 @@ pub(crate) async fn preview(visit: &Visit) -> Result<Page, Failure> {
 async fn consequences(visit: &Visit) -> Result<Markup, Failure> {
     let seek = seek(visit)?;
     let moves = seek.preview(visit.client()).await?;
+    let warning = match seek.target {
+        Target::Subscription(_) => limit_warning(subscriptions::named(visit)?.subscription, &moves),
+        Target::Group(_) => None,
+    };
     // An age becomes a time, so that the seek goes where the preview has shown.
     let mut confirmed = visit.address.without(&["sort", "order", "page"]);
     if let From::Time(ms) = seek.to {
@@ -107,6 +111,7 @@ async fn consequences(visit: &Visit) -> Result<Markup, Failure> {
         .paged(&visit.address, "")?;
     Ok(html! {
         (figures)
+        @if let Some(warning) = warning { (parts::alert("warning", &warning.text)) }
         form.confirm method="post" action="/seek" {
             (parts::hidden(&confirmed))
             (parts::submit(&label, visit.allows_changes()))

@@ -1,8 +1,11 @@
 //! `weir subscription seek`.
 
+use crate::admin::removal;
+use crate::confirm::Confirm;
 use crate::{Output, group};
 use weir_admin::modes::adopted_group;
 use weir_admin::redrive::read_by;
+use weir_admin::seek::{LimitWarning, Seek, Target, limit_warning};
 use weir_admin::survey::positions_of;
 use weir_client::consumer::From;
 use weir_client::{Client, subscriber};
@@ -13,9 +16,18 @@ pub(super) async fn seek(
     name: &str,
     to: Option<From>,
     snapshot: Option<String>,
+    confirm: Confirm,
     output: Output,
 ) -> anyhow::Result<()> {
     let found = &client.subscription(name, v1::Action::Seek).await?;
+    let warning = warning(client, found, to).await;
+    if confirm.asks() || warning.as_ref().is_some_and(|warning| warning.loses_backlog) {
+        let remark = warning.map(|warning| format!("\n{}", warning.text)).unwrap_or_default();
+        confirm.require(removal::of_seek(client, name, to).await? + &remark, output)?;
+    } else if let Some(warning) = warning {
+        output.note(warning.text);
+    }
+
     match (adopted_group(found), to, snapshot) {
         (None, _, Some(snapshot)) => subscriber::seek_to_snapshot(client, name, &snapshot).await?,
         (None, Some(to), None) => subscriber::seek(client, name, to).await?,
@@ -34,6 +46,17 @@ pub(super) async fn seek(
         (None, None, None) => unreachable!("clap requires one"),
     }
     Ok(())
+}
+
+/// `to` is `None` for a snapshot, which brings back at most what a seek to the start does.
+async fn warning(client: &Client, of: &v1::Subscription, to: Option<From>) -> Option<LimitWarning> {
+    let to = to.unwrap_or(From::Earliest);
+    limit_warning(of, &[]).filter(|_| to != From::Latest)?;
+
+    // A preview needs further grants and all leaders, which the seek itself does not.
+    let target = Target::Subscription(of.name.clone());
+    let moves = Seek { target, to, topic: None, partition: None }.preview(client).await;
+    limit_warning(of, &moves.unwrap_or_default())
 }
 
 /// Replaces the offset of each partition by the position of a snapshot.

@@ -178,6 +178,8 @@ fn a_seek_needs_a_confirmation_if_the_quota_would_remove_an_unacknowledged_messa
     }
 
     fails(c, "subscription seek s --to earliest", 1, "never acknowledged");
+    weir(c, "subscription snapshot s same");
+    weir(c, "subscription seek s --to-snapshot same");
     assert_eq!(values(c, "subscription peek s"), "waits");
 
     weir(c, "subscription alter s --backlog-quota-messages 5");

@@ -75,10 +75,34 @@ pub struct Move {
     pub backlog: u64,
     /// Acknowledged messages after `from`.
     acked_above: u64,
+    /// Acknowledged messages after `to` that a snapshot restores.
+    acked_after: u64,
+    /// Estimated size of the backlog before the seek.
+    backlog_bytes: u64,
     topic_id: u64,
 }
 
 impl Move {
+    /// Returns the move to a snapshot, or else to the start of the log, from the report of a leader.
+    pub fn reported(
+        log: &v1::PartitionStatus,
+        own: &v1::SubscriptionStatus,
+        snapshot: Option<&v1::SubscriptionStatus>,
+    ) -> Self {
+        Self {
+            topic: log.topic.clone(),
+            partition: log.partition,
+            from: own.position,
+            to: snapshot.map_or(log.start_offset, |snapshot| snapshot.position),
+            end: log.high_watermark,
+            backlog: own.backlog,
+            acked_above: own.acked_above,
+            acked_after: snapshot.map_or(0, |snapshot| snapshot.acked_above),
+            backlog_bytes: own.backlog_bytes,
+            topic_id: 0,
+        }
+    }
+
     /// Returns the number of acknowledged messages that are delivered again.
     pub fn repeated(&self) -> u64 {
         self.from.saturating_sub(self.to) + self.acked_above.min(self.backlog_after())
@@ -90,15 +114,17 @@ impl Move {
     }
 
     pub fn backlog_after(&self) -> u64 {
-        self.end.saturating_sub(self.to)
+        self.end.saturating_sub(self.to).saturating_sub(self.acked_after)
     }
 
-    /// Returns true if a quota that drops the oldest messages can reach an unacknowledged one,
-    /// because the acknowledged messages after it count again.
-    fn displaces_backlog(&self, quota: u64) -> bool {
-        self.backlog > 0
-            && self.acked_above > 0
-            && self.end.saturating_sub(self.from.max(self.to)) > quota
+    /// Returns true if a quota that drops the oldest messages can reach an unacknowledged one.
+    /// After the seek, the acknowledged messages count again, and no lease protects a message.
+    fn displaces_backlog(&self, messages: Option<u64>, bytes: Option<u64>) -> bool {
+        let average_size = self.backlog_bytes.checked_div(self.backlog).unwrap_or(0);
+        let in_bytes = bytes.and_then(|bytes| bytes.checked_div(average_size));
+        let from_backlog = self.end.saturating_sub(self.from.max(self.to));
+        let counted = from_backlog.min(self.backlog_after());
+        self.backlog > 0 && [messages, in_bytes].into_iter().flatten().any(|most| counted > most)
     }
 
     /// Returns false if `repeated` and `skipped` are upper bounds, because it is unknown on which
@@ -120,26 +146,27 @@ pub struct LimitWarning {
 /// is empty if they are unknown.
 pub fn limit_warning(of: &v1::Subscription, moves: &[Move]) -> Option<LimitWarning> {
     let spec = of.effective_spec()?;
+    let loses_backlog =
+        spec.backlog_quota.filter(|quota| !quota.refuse_publish).is_some_and(|quota| {
+            // Except in a queue, a quota of bytes already counts all messages after the position.
+            let bytes = quota.bytes.filter(|_| of.queue.is_some());
+            moves.is_empty() || moves.iter().any(|one| one.displaces_backlog(quota.messages, bytes))
+        });
     let is_limited = spec.message_ttl_ms.is_some() || spec.backlog_quota.is_some();
     let brings_back = moves.is_empty() || moves.iter().any(|one| one.repeated() > 0);
-    if !is_limited || !brings_back {
+    if !(loses_backlog || (is_limited && brings_back)) {
         return None;
     }
 
-    // A quota of bytes already counts the acknowledged messages after the position.
-    let quota = spec.backlog_quota.filter(|quota| !quota.refuse_publish).and_then(|q| q.messages);
-    let loses_backlog = quota.is_some_and(|n| moves.iter().any(|one| one.displaces_backlog(n)));
-
     let effect = if loses_backlog {
-        "The backlog quota can then remove messages that were never acknowledged."
+        "The quota can then remove messages that were never acknowledged."
     } else {
-        "These may remove them again, or refuse publishes."
+        "The limits may remove those messages again, or refuse publishes."
     };
-    let policy =
-        of.policy.as_ref().map(|policy| format!(" or in its queue policy {}", policy.name));
+    let policy = of.policy.as_ref().map(|policy| format!(" and its queue policy {}", policy.name));
     let text = format!(
-        "The messages that this seek brings back count for the limits of {}. {effect} To avoid \
-         that, first raise messageTtl and backlogQuota in the subscription{}.",
+        "The messages that this seek brings back count for the limits of {}{}. {effect} \
+         `weir subscription describe` shows the limits; raise them before a seek.",
         of.name,
         policy.unwrap_or_default()
     );
@@ -193,13 +220,7 @@ impl Seek {
                     let Some(own) = all.find(|own| own.subscription == found.name) else {
                         continue;
                     };
-                    moves.push(Move {
-                        partition: log.partition,
-                        from: own.position,
-                        acked_above: own.acked_above,
-                        topic: log.topic,
-                        ..Move::default()
-                    });
+                    moves.push(Move::reported(&log, own, None));
                 }
                 if moves.len() < partition_count(&client.cluster(), &found) {
                     let message = format!("not all leaders report the position of {name}; retry");
@@ -295,10 +316,20 @@ mod tests {
     fn a_quota_displaces_the_backlog_only_if_it_reaches_an_unacknowledged_message() {
         // The message at the position is unacknowledged, and the three after it are acknowledged.
         let back = Move { from: 5, to: 0, end: 9, backlog: 1, acked_above: 3, ..Move::default() };
-        assert!(back.displaces_backlog(3));
-        assert!(!back.displaces_backlog(4));
-        assert!(!Move { to: 7, ..back.clone() }.displaces_backlog(3));
-        assert!(!Move { from: 9, backlog: 0, acked_above: 0, ..back }.displaces_backlog(3));
+        let displaces = |one: Move, messages| one.displaces_backlog(Some(messages), None);
+        assert!(displaces(back.clone(), 3));
+        assert!(!displaces(back.clone(), 4));
+        assert!(!displaces(Move { to: 7, ..back.clone() }, 3));
+        assert!(!displaces(Move { from: 9, backlog: 0, acked_above: 0, ..back.clone() }, 3));
+
+        let leased = Move { backlog: 4, acked_above: 0, ..back.clone() };
+        assert!(displaces(leased, 3));
+        let same_snapshot = Move { to: 5, acked_after: 3, ..back.clone() };
+        assert!(!displaces(same_snapshot, 3));
+
+        let sized = Move { backlog_bytes: 100, ..back };
+        assert!(sized.displaces_backlog(None, Some(399)));
+        assert!(!sized.displaces_backlog(None, Some(400)));
     }
 
     #[test]
@@ -314,7 +345,7 @@ mod tests {
         let back = [back];
         let warning = limit_warning(&queue, &back).unwrap();
         assert!(warning.loses_backlog && warning.text.contains("queue policy cap"), "{warning:?}");
-        assert!(!limit_warning(&queue, &[]).unwrap().loses_backlog);
+        assert!(limit_warning(&queue, &[]).unwrap().loses_backlog, "the moves are unknown");
         assert_eq!(limit_warning(&queue, &[forward]), None);
         assert_eq!(limit_warning(&plain, &back), None);
     }

@@ -5,10 +5,10 @@ use crate::confirm::Confirm;
 use crate::{Output, group};
 use weir_admin::modes::adopted_group;
 use weir_admin::redrive::read_by;
-use weir_admin::seek::{LimitWarning, Seek, Target, limit_warning};
-use weir_admin::survey::positions_of;
+use weir_admin::seek::{LimitWarning, Move, Seek, Target, limit_warning};
+use weir_admin::survey::{partition_count, positions_of};
 use weir_client::consumer::From;
-use weir_client::{Client, subscriber};
+use weir_client::{Client, Cluster, subscriber};
 use weir_proto::v1;
 
 pub(super) async fn seek(
@@ -20,7 +20,7 @@ pub(super) async fn seek(
     output: Output,
 ) -> anyhow::Result<()> {
     let found = &client.subscription(name, v1::Action::Seek).await?;
-    let warning = warning(client, found, to).await;
+    let warning = warning(client, found, to, snapshot.as_deref()).await;
     if confirm.asks() || warning.as_ref().is_some_and(|warning| warning.loses_backlog) {
         let remark = warning.map(|warning| format!("\n{}", warning.text)).unwrap_or_default();
         confirm.require(removal::of_seek(client, name, to).await? + &remark, output)?;
@@ -48,15 +48,54 @@ pub(super) async fn seek(
     Ok(())
 }
 
-/// `to` is `None` for a snapshot, which brings back at most what a seek to the start does.
-async fn warning(client: &Client, of: &v1::Subscription, to: Option<From>) -> Option<LimitWarning> {
-    let to = to.unwrap_or(From::Earliest);
-    limit_warning(of, &[]).filter(|_| to != From::Latest)?;
+async fn warning(
+    client: &Client,
+    of: &v1::Subscription,
+    to: Option<From>,
+    snapshot: Option<&str>,
+) -> Option<LimitWarning> {
+    limit_warning(of, &[]).filter(|_| to != Some(From::Latest))?;
 
-    // A preview needs further grants and all leaders, which the seek itself does not.
-    let target = Target::Subscription(of.name.clone());
-    let moves = Seek { target, to, topic: None, partition: None }.preview(client).await;
-    limit_warning(of, &moves.unwrap_or_default())
+    if let Some(to) = to {
+        let target = Target::Subscription(of.name.clone());
+        if let Ok(moves) = (Seek { target, to, topic: None, partition: None }).preview(client).await
+        {
+            return limit_warning(of, &moves);
+        }
+    }
+    limit_warning(of, &reported_moves(client, of, snapshot).await.unwrap_or_default())
+}
+
+/// Returns the moves to a snapshot, or else to the start, if all leaders report. Unlike a preview,
+/// this needs no grant on the topics.
+async fn reported_moves(
+    client: &Client,
+    of: &v1::Subscription,
+    snapshot: Option<&str>,
+) -> Option<Vec<Move>> {
+    let cluster = client.cluster();
+    let snapshot = snapshot.and_then(|name| snapshot_of(&cluster, of, name));
+    let stored_logs = match snapshot {
+        Some(snapshot) => read_by(client, snapshot).await.ok()?,
+        None => Vec::new(),
+    };
+    let stored = positions_of(snapshot.map_or("", |snapshot| &snapshot.name), &stored_logs);
+
+    let logs = read_by(client, of).await.ok()?;
+    let reported = |(log, own): (&v1::PartitionStatus, _)| {
+        let same = stored.iter().find(|(other, _)| other.group == log.group);
+        Move::reported(log, own, same.map(|(_, status)| *status))
+    };
+    let moves = Vec::from_iter(positions_of(&of.name, &logs).into_iter().map(reported));
+    (moves.len() >= partition_count(&cluster, of)).then_some(moves)
+}
+
+fn snapshot_of<'a>(
+    cluster: &'a Cluster,
+    of: &v1::Subscription,
+    name: &str,
+) -> Option<&'a v1::Subscription> {
+    cluster.metadata.subscriptions.iter().find(|s| s.snapshot_of == of.id && s.snapshot == name)
 }
 
 /// Replaces the offset of each partition by the position of a snapshot.
@@ -67,8 +106,7 @@ async fn take_from_snapshot(
     topics: &mut [v1::GroupTopic],
 ) -> anyhow::Result<()> {
     let cluster = client.cluster();
-    let mut all = cluster.metadata.subscriptions.iter();
-    let Some(snapshot) = all.find(|s| s.snapshot_of == of.id && s.snapshot == name) else {
+    let Some(snapshot) = snapshot_of(&cluster, of, name) else {
         anyhow::bail!("{} has no snapshot {name}; see `weir subscription snapshots`", of.name);
     };
 

@@ -222,6 +222,8 @@ def summary(stages: list[Stage], runs: list[Run], seconds: float) -> str:
         lines.append("The tests that need root were skipped.")
     if settings := changed_counts():
         lines.append(f"The tests ran with {' '.join(settings)}.")
+    if os.environ.get("WEIR_BIN_DIR") != os.environ.get("QUICK_DIR"):
+        lines.append(f"The tests started the programs in {os.environ.get('WEIR_BIN_DIR')}.")
     if not failed:
         lines.append(f"All stages passed, in {clock(seconds)}.")
     else:

@@ -182,7 +182,7 @@ fn a_seek_needs_a_confirmation_if_the_quota_would_remove_an_unacknowledged_messa
     weir(c, "subscription seek s --to-snapshot same");
     assert_eq!(values(c, "subscription peek s"), "waits");
 
-    weir(c, "subscription alter s --backlog-quota-messages 5");
+    weir(c, "subscription alter s --backlog-quota-messages 6");
     let (code, _, said) = run(c, &["subscription", "seek", "s", "--to", "earliest"], "");
     assert!(code == 0 && said.contains("count for the limits"), "{code}: {said}");
     assert_eq!(values(c, "subscription peek s"), "waits a b c d");

@@ -77,8 +77,10 @@ pub struct Move {
     acked_above: u64,
     /// Acknowledged messages after `to` that a snapshot restores.
     acked_after: u64,
-    /// Estimated size of the backlog before the seek.
-    backlog_bytes: u64,
+    /// Average size of a record in the partition, rounded up.
+    record_bytes: u64,
+    /// True if the backlog nearly fills its quota before the seek.
+    was_full: bool,
     topic_id: u64,
 }
 
@@ -89,6 +91,7 @@ impl Move {
         own: &v1::SubscriptionStatus,
         snapshot: Option<&v1::SubscriptionStatus>,
     ) -> Self {
+        let records = log.high_watermark.saturating_sub(log.start_offset);
         Self {
             topic: log.topic.clone(),
             partition: log.partition,
@@ -98,7 +101,8 @@ impl Move {
             backlog: own.backlog,
             acked_above: own.acked_above,
             acked_after: snapshot.map_or(0, |snapshot| snapshot.acked_above),
-            backlog_bytes: own.backlog_bytes,
+            record_bytes: log.log_bytes.div_ceil(records.max(1)),
+            was_full: own.backlog_full,
             topic_id: 0,
         }
     }
@@ -117,14 +121,13 @@ impl Move {
         self.end.saturating_sub(self.to).saturating_sub(self.acked_after)
     }
 
-    /// Returns true if a quota that drops the oldest messages can reach an unacknowledged one.
-    /// After the seek, the acknowledged messages count again, and no lease protects a message.
-    fn displaces_backlog(&self, messages: Option<u64>, bytes: Option<u64>) -> bool {
-        let average_size = self.backlog_bytes.checked_div(self.backlog).unwrap_or(0);
-        let in_bytes = bytes.and_then(|bytes| bytes.checked_div(average_size));
-        let from_backlog = self.end.saturating_sub(self.from.max(self.to));
-        let counted = from_backlog.min(self.backlog_after());
-        self.backlog > 0 && [messages, in_bytes].into_iter().flatten().any(|most| counted > most)
+    /// Returns true if the backlog fills a quota after the seek. The quota can then remove any
+    /// message: the seek ends the leases that protect some, and later leases protect others.
+    fn fills(&self, quota: &v1::BacklogQuota) -> bool {
+        let bytes = self.end.saturating_sub(self.to).saturating_mul(self.record_bytes);
+        (self.was_full && self.to <= self.from)
+            || quota.messages.is_some_and(|most| self.backlog_after() >= most)
+            || quota.bytes.is_some_and(|most| bytes >= most)
     }
 
     /// Returns false if `repeated` and `skipped` are upper bounds, because it is unknown on which
@@ -146,12 +149,9 @@ pub struct LimitWarning {
 /// is empty if they are unknown.
 pub fn limit_warning(of: &v1::Subscription, moves: &[Move]) -> Option<LimitWarning> {
     let spec = of.effective_spec()?;
+    let dropping = spec.backlog_quota.filter(|quota| !quota.refuse_publish);
     let loses_backlog =
-        spec.backlog_quota.filter(|quota| !quota.refuse_publish).is_some_and(|quota| {
-            // Except in a queue, a quota of bytes already counts all messages after the position.
-            let bytes = quota.bytes.filter(|_| of.queue.is_some());
-            moves.is_empty() || moves.iter().any(|one| one.displaces_backlog(quota.messages, bytes))
-        });
+        dropping.is_some_and(|quota| moves.is_empty() || moves.iter().any(|one| one.fills(&quota)));
     let is_limited = spec.message_ttl_ms.is_some() || spec.backlog_quota.is_some();
     let brings_back = moves.is_empty() || moves.iter().any(|one| one.repeated() > 0);
     if !(loses_backlog || (is_limited && brings_back)) {
@@ -161,7 +161,7 @@ pub fn limit_warning(of: &v1::Subscription, moves: &[Move]) -> Option<LimitWarni
     let effect = if loses_backlog {
         "The quota can then remove messages that were never acknowledged."
     } else {
-        "The limits may remove those messages again, or refuse publishes."
+        "At these limits, messages are removed or publishes are refused."
     };
     let policy = of.policy.as_ref().map(|policy| format!(" and its queue policy {}", policy.name));
     let text = format!(
@@ -313,23 +313,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_quota_displaces_the_backlog_only_if_it_reaches_an_unacknowledged_message() {
-        // The message at the position is unacknowledged, and the three after it are acknowledged.
-        let back = Move { from: 5, to: 0, end: 9, backlog: 1, acked_above: 3, ..Move::default() };
-        let displaces = |one: Move, messages| one.displaces_backlog(Some(messages), None);
-        assert!(displaces(back.clone(), 3));
-        assert!(!displaces(back.clone(), 4));
-        assert!(!displaces(Move { to: 7, ..back.clone() }, 3));
-        assert!(!displaces(Move { from: 9, backlog: 0, acked_above: 0, ..back.clone() }, 3));
+    fn a_seek_fills_a_quota_with_all_that_is_unacknowledged_afterwards() {
+        let messages = |most| v1::BacklogQuota { messages: Some(most), ..Default::default() };
+        let bytes = |most| v1::BacklogQuota { bytes: Some(most), ..Default::default() };
+        let back = Move { from: 5, to: 0, end: 9, record_bytes: 100, ..Move::default() };
+        assert!(back.fills(&messages(9)) && !back.fills(&messages(10)));
+        assert!(back.fills(&bytes(900)) && !back.fills(&bytes(901)));
 
-        let leased = Move { backlog: 4, acked_above: 0, ..back.clone() };
-        assert!(displaces(leased, 3));
-        let same_snapshot = Move { to: 5, acked_after: 3, ..back.clone() };
-        assert!(!displaces(same_snapshot, 3));
+        let to_snapshot = Move { to: 5, acked_after: 3, ..back.clone() };
+        assert!(!to_snapshot.fills(&messages(2)));
 
-        let sized = Move { backlog_bytes: 100, ..back };
-        assert!(sized.displaces_backlog(None, Some(399)));
-        assert!(!sized.displaces_backlog(None, Some(400)));
+        let full = Move { was_full: true, ..back };
+        assert!(full.fills(&bytes(u64::MAX)));
+        assert!(!Move { to: 7, ..full }.fills(&messages(3)));
     }
 
     #[test]

@@ -303,6 +303,8 @@ note_other_programs = [ '$(WEIR_BIN_DIR)' = '$(QUICK_DIR)' ] || echo "WEIR_BIN_D
 
 deps:
 	@command -v cargo > /dev/null || { echo "please install Rust first (https://rustup.rs)"; exit 1; }
+	@[ -z "$${CARGO_BUILD_TARGET:-}" ] && ! grep -qsE '^\s*(build\.)?target\s*=' "$${CARGO_HOME:-$$HOME/.cargo}"/config{,.toml} || \
+	  { echo "Cargo's build.target would put the programs where no test finds them; remove that setting, and CARGO_BUILD_TARGET"; exit 1; }
 	$(call install,$(PACKAGES) $(MORE_PACKAGES))
 
 deps-clients: node

@@ -178,6 +178,8 @@ fn a_seek_needs_a_confirmation_if_the_quota_would_remove_an_unacknowledged_messa
     }
 
     fails(c, "subscription seek s --to earliest", 1, "never acknowledged");
+    fails(c, "subscription seek s --to 99", 1, "is outside");
+    fails(c, "subscription seek s --to-snapshot none", 1, "has no snapshot");
     weir(c, "subscription snapshot s same");
     weir(c, "subscription seek s --to-snapshot same");
     assert_eq!(values(c, "subscription peek s"), "waits");
@@ -186,6 +188,26 @@ fn a_seek_needs_a_confirmation_if_the_quota_would_remove_an_unacknowledged_messa
     let (code, _, said) = run(c, &["subscription", "seek", "s", "--to", "earliest"], "");
     assert!(code == 0 && said.contains("count for the limits"), "{code}: {said}");
     assert_eq!(values(c, "subscription peek s"), "waits a b c d");
+}
+
+#[test]
+fn acknowledged_messages_fill_the_bytes_of_a_queue_only_after_a_seek() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create q --partitions 1");
+    let flags = "--mode shared --queue-single-active-consumer --backlog-quota-bytes 1Mi";
+    weir(c, &format!("subscription create q --topic q {flags}"));
+    for offset in 0..16 {
+        publish(c, "q", &"x".repeat(100_000));
+        if offset > 0 {
+            weir(c, &format!("subscription skip q --partition 0 --offset {offset} --yes"));
+        }
+    }
+
+    let described = weir(c, "subscription describe q");
+    assert!(described.contains("1 message behind") && described.contains("0 partitions full"));
+    fails(c, "subscription seek q --to earliest", 1, "never acknowledged");
+    fails(c, "subscription seek q --to 2", 1, "never acknowledged");
+    weir(c, "subscription seek q --to 10");
 }
 
 #[test]

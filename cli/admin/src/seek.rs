@@ -77,10 +77,8 @@ pub struct Move {
     acked_above: u64,
     /// Acknowledged messages after `to` that a snapshot restores.
     acked_after: u64,
-    /// Average size of a record in the partition, rounded up.
-    record_bytes: u64,
-    /// True if the backlog nearly fills its quota before the seek.
-    was_full: bool,
+    /// Offset from which the log fits into the quota of bytes, if the leader reports it.
+    quota_start: Option<u64>,
     topic_id: u64,
 }
 
@@ -91,7 +89,6 @@ impl Move {
         own: &v1::SubscriptionStatus,
         snapshot: Option<&v1::SubscriptionStatus>,
     ) -> Self {
-        let records = log.high_watermark.saturating_sub(log.start_offset);
         Self {
             topic: log.topic.clone(),
             partition: log.partition,
@@ -101,8 +98,7 @@ impl Move {
             backlog: own.backlog,
             acked_above: own.acked_above,
             acked_after: snapshot.map_or(0, |snapshot| snapshot.acked_above),
-            record_bytes: log.log_bytes.div_ceil(records.max(1)),
-            was_full: own.backlog_full,
+            quota_start: own.quota_start_offset,
             topic_id: 0,
         }
     }
@@ -124,10 +120,8 @@ impl Move {
     /// Returns true if the backlog fills a quota after the seek. The quota can then remove any
     /// message: the seek ends the leases that protect some, and later leases protect others.
     fn fills(&self, quota: &v1::BacklogQuota) -> bool {
-        let bytes = self.end.saturating_sub(self.to).saturating_mul(self.record_bytes);
-        (self.was_full && self.to <= self.from)
-            || quota.messages.is_some_and(|most| self.backlog_after() >= most)
-            || quota.bytes.is_some_and(|most| bytes >= most)
+        quota.messages.is_some_and(|most| self.backlog_after() >= most)
+            || (quota.bytes.is_some() && self.quota_start.is_none_or(|start| self.to < start))
     }
 
     /// Returns false if `repeated` and `skipped` are upper bounds, because it is unknown on which
@@ -315,17 +309,15 @@ mod tests {
     #[test]
     fn a_seek_fills_a_quota_with_all_that_is_unacknowledged_afterwards() {
         let messages = |most| v1::BacklogQuota { messages: Some(most), ..Default::default() };
-        let bytes = |most| v1::BacklogQuota { bytes: Some(most), ..Default::default() };
-        let back = Move { from: 5, to: 0, end: 9, record_bytes: 100, ..Move::default() };
+        let back = Move { from: 5, to: 2, end: 11, ..Move::default() };
         assert!(back.fills(&messages(9)) && !back.fills(&messages(10)));
-        assert!(back.fills(&bytes(900)) && !back.fills(&bytes(901)));
 
-        let to_snapshot = Move { to: 5, acked_after: 3, ..back.clone() };
+        let to_snapshot = Move { to: 5, acked_after: 5, ..back.clone() };
         assert!(!to_snapshot.fills(&messages(2)));
 
-        let full = Move { was_full: true, ..back };
-        assert!(full.fills(&bytes(u64::MAX)));
-        assert!(!Move { to: 7, ..full }.fills(&messages(3)));
+        let bytes = v1::BacklogQuota { bytes: Some(1 << 20), ..Default::default() };
+        let fills = |quota_start| Move { quota_start, ..back.clone() }.fills(&bytes);
+        assert_eq!([Some(2), Some(3), None].map(fills), [false, true, true]);
     }
 
     #[test]

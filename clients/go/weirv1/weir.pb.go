@@ -7464,9 +7464,12 @@ type SubscriptionStatus struct {
 	// process started.
 	Undecodable uint64 `protobuf:"varint,38,opt,name=undecodable,proto3" json:"undecodable,omitempty"`
 	// True if the subscription is paused, and this leader has stopped delivering.
-	Paused        bool `protobuf:"varint,39,opt,name=paused,proto3" json:"paused,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Paused bool `protobuf:"varint,39,opt,name=paused,proto3" json:"paused,omitempty"`
+	// Offset from which the log fits into the subscription's quota of bytes. A seek to an earlier
+	// offset exceeds the quota. Absent without such a quota, and before version 0.4.0.
+	QuotaStartOffset *uint64 `protobuf:"varint,40,opt,name=quota_start_offset,json=quotaStartOffset,proto3,oneof" json:"quota_start_offset,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SubscriptionStatus) Reset() {
@@ -7651,6 +7654,13 @@ func (x *SubscriptionStatus) GetPaused() bool {
 		return x.Paused
 	}
 	return false
+}
+
+func (x *SubscriptionStatus) GetQuotaStartOffset() uint64 {
+	if x != nil && x.QuotaStartOffset != nil {
+		return *x.QuotaStartOffset
+	}
+	return 0
 }
 
 type GetMetadataRequest struct {
@@ -16330,7 +16340,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\ain_sync\x18\x02 \x01(\bR\x06inSync\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12%\n" +
 	"\x0eentries_behind\x18\x04 \x01(\x04R\rentriesBehind\x12!\n" +
-	"\fbytes_behind\x18\x05 \x01(\x04R\vbytesBehind\"\x88\x06\n" +
+	"\fbytes_behind\x18\x05 \x01(\x04R\vbytesBehind\"\xd2\x06\n" +
 	"\x12SubscriptionStatus\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x18\n" +
@@ -16359,10 +16369,12 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\tin_flight\x18$ \x01(\x04R\binFlight\x12'\n" +
 	"\x0foldest_failures\x18% \x01(\rR\x0eoldestFailures\x12 \n" +
 	"\vundecodable\x18& \x01(\x04R\vundecodable\x12\x16\n" +
-	"\x06paused\x18' \x01(\bR\x06pausedB\f\n" +
+	"\x06paused\x18' \x01(\bR\x06paused\x121\n" +
+	"\x12quota_start_offset\x18( \x01(\x04H\x02R\x10quotaStartOffset\x88\x01\x01B\f\n" +
 	"\n" +
 	"_oldest_msB\x10\n" +
-	"\x0e_push_error_ms\"\xcb\x01\n" +
+	"\x0e_push_error_msB\x15\n" +
+	"\x13_quota_start_offset\"\xcb\x01\n" +
 	"\x12GetMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +

@@ -3,6 +3,7 @@
 use crate::entry::Losses;
 use crate::ids::{BrokerId, RaftGroupId, ReplicaId, SubscriptionId};
 use crate::machine::metadata::index::Metadata;
+use crate::machine::partition::cursor::OffsetRange;
 use crate::node::Node;
 use crate::node::incarnation::{Incarnation, Startup};
 use crate::replica::Replica;
@@ -70,8 +71,10 @@ pub struct CursorStatus {
     pub position: u64,
     /// Number of acknowledged messages after it.
     pub acked_above: u64,
-    /// Estimated bytes of log from the position on.
+    /// Estimated bytes that count for the quota of bytes; 0 without such a quota.
     pub held_bytes: u64,
+    /// Offset from which the log fits into that quota.
+    pub quota_start: Option<u64>,
     /// Messages that limits have removed.
     pub losses: Losses,
     /// Failed deliveries of the message at the position.
@@ -179,7 +182,7 @@ impl Node {
             GroupStatus {
                 slowed_percent: self.catch_up.slowed_percent(group.id()),
                 unrepaired_entries: damaged.map_or(0, |list| list.failed().len()),
-                ..observe(group)
+                ..observe(group, &self.meta)
             }
         };
         let serving = self.groups.range(from..).map(|(_, group)| group).filter(|g| g.serves());
@@ -268,7 +271,7 @@ impl Node {
     }
 }
 
-fn observe(group: &Replica) -> GroupStatus {
+fn observe(group: &Replica, meta: &Metadata) -> GroupStatus {
     let last = group.last_index();
     let conf = group.conf();
     let replica = |id: &u64| {
@@ -286,11 +289,23 @@ fn observe(group: &Replica) -> GroupStatus {
     let cursors = group.machine().partition().into_iter().flat_map(|state| state.cursors.iter());
     let cursors = cursors.map(|(subscription, cursor)| {
         let (position, acked_above) = cursor.within(tail.start_offset());
+        let found = meta.subscription_by_id(SubscriptionId(subscription));
+        let quota_bytes = found.and_then(|found| Some(found.spec.backlog_quota?.bytes));
+        let quota_bytes = quota_bytes.filter(|bytes| *bytes > 0);
+        let range = OffsetRange { start: position, end: tail.high_watermark() };
+        let is_queue = found.is_some_and(|found| found.queue.is_some());
+        let held_bytes = match quota_bytes {
+            None => 0,
+            Some(_) if is_queue => group.bytes_of_ranges(cursor.pending(range)),
+            Some(_) => group.bytes_from(position),
+        };
+
         CursorStatus {
             subscription,
             position,
             acked_above,
-            held_bytes: group.bytes_from(position),
+            held_bytes,
+            quota_start: quota_bytes.map(|bytes| group.offset_of_last(bytes)),
             losses: cursor.losses(),
             oldest_failures: cursor.deliveries(position),
         }

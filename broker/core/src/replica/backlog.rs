@@ -38,7 +38,7 @@ impl Replica {
     }
 
     /// Bytes of applied log in ranges of offsets.
-    fn bytes_of_ranges(&self, ranges: impl Iterator<Item = OffsetRange>) -> u64 {
+    pub(crate) fn bytes_of_ranges(&self, ranges: impl Iterator<Item = OffsetRange>) -> u64 {
         let sizes = Vec::from_iter(self.sizes());
         let before = |offset| {
             let from = sizes.partition_point(|(at, _)| *at <= offset).saturating_sub(1);

@@ -3,12 +3,13 @@
 use crate::admin::removal;
 use crate::confirm::Confirm;
 use crate::{Output, group};
+use tonic::Code;
 use weir_admin::modes::adopted_group;
 use weir_admin::redrive::read_by;
 use weir_admin::seek::{LimitWarning, Move, Seek, Target, limit_warning};
 use weir_admin::survey::{partition_count, positions_of};
 use weir_client::consumer::From;
-use weir_client::{Client, Cluster, subscriber};
+use weir_client::{Client, Cluster, Error, subscriber};
 use weir_proto::v1;
 
 pub(super) async fn seek(
@@ -20,7 +21,7 @@ pub(super) async fn seek(
     output: Output,
 ) -> anyhow::Result<()> {
     let found = &client.subscription(name, v1::Action::Seek).await?;
-    let warning = warning(client, found, to, snapshot.as_deref()).await;
+    let warning = warning(client, found, to, snapshot.as_deref()).await?;
     if confirm.asks() || warning.as_ref().is_some_and(|warning| warning.loses_backlog) {
         let remark = warning.map(|warning| format!("\n{}", warning.text)).unwrap_or_default();
         confirm.require(removal::of_seek(client, name, to).await? + &remark, output)?;
@@ -53,17 +54,26 @@ async fn warning(
     of: &v1::Subscription,
     to: Option<From>,
     snapshot: Option<&str>,
-) -> Option<LimitWarning> {
-    limit_warning(of, &[]).filter(|_| to != Some(From::Latest))?;
+) -> anyhow::Result<Option<LimitWarning>> {
+    if limit_warning(of, &[]).is_none() || to == Some(From::Latest) {
+        return Ok(None);
+    }
 
     if let Some(to) = to {
         let target = Target::Subscription(of.name.clone());
-        if let Ok(moves) = (Seek { target, to, topic: None, partition: None }).preview(client).await
-        {
-            return limit_warning(of, &moves);
+        let preview = Seek { target, to, topic: None, partition: None }.preview(client).await;
+        match preview {
+            Ok(moves) => return Ok(limit_warning(of, &moves)),
+            Err(error @ Error::Refused { code: Code::OutOfRange, .. }) => return Err(error.into()),
+            Err(_) => {}
         }
     }
-    limit_warning(of, &reported_moves(client, of, snapshot).await.unwrap_or_default())
+
+    let cluster = client.cluster();
+    let Ok(snapshot) = snapshot.map(|name| snapshot_of(&cluster, of, name)).transpose() else {
+        return Ok(None); // the brokers refuse the seek, with their reason
+    };
+    Ok(limit_warning(of, &reported_moves(client, of, snapshot).await.unwrap_or_default()))
 }
 
 /// Returns the moves to a snapshot, or else to the start, if all leaders report. Unlike a preview,
@@ -71,10 +81,8 @@ async fn warning(
 async fn reported_moves(
     client: &Client,
     of: &v1::Subscription,
-    snapshot: Option<&str>,
+    snapshot: Option<&v1::Subscription>,
 ) -> Option<Vec<Move>> {
-    let cluster = client.cluster();
-    let snapshot = snapshot.and_then(|name| snapshot_of(&cluster, of, name));
     let stored_logs = match snapshot {
         Some(snapshot) => read_by(client, snapshot).await.ok()?,
         None => Vec::new(),
@@ -87,15 +95,18 @@ async fn reported_moves(
         Move::reported(log, own, same.map(|(_, status)| *status))
     };
     let moves = Vec::from_iter(positions_of(&of.name, &logs).into_iter().map(reported));
-    (moves.len() >= partition_count(&cluster, of)).then_some(moves)
+    (moves.len() >= partition_count(&client.cluster(), of)).then_some(moves)
 }
 
 fn snapshot_of<'a>(
     cluster: &'a Cluster,
     of: &v1::Subscription,
     name: &str,
-) -> Option<&'a v1::Subscription> {
-    cluster.metadata.subscriptions.iter().find(|s| s.snapshot_of == of.id && s.snapshot == name)
+) -> anyhow::Result<&'a v1::Subscription> {
+    let mut all = cluster.metadata.subscriptions.iter();
+    all.find(|s| s.snapshot_of == of.id && s.snapshot == name).ok_or_else(|| {
+        anyhow::anyhow!("{} has no snapshot {name}; see `weir subscription snapshots`", of.name)
+    })
 }
 
 /// Replaces the offset of each partition by the position of a snapshot.
@@ -106,9 +117,7 @@ async fn take_from_snapshot(
     topics: &mut [v1::GroupTopic],
 ) -> anyhow::Result<()> {
     let cluster = client.cluster();
-    let Some(snapshot) = snapshot_of(&cluster, of, name) else {
-        anyhow::bail!("{} has no snapshot {name}; see `weir subscription snapshots`", of.name);
-    };
+    let snapshot = snapshot_of(&cluster, of, name)?;
 
     let logs = read_by(client, snapshot).await?;
     let stored = positions_of(&snapshot.name, &logs);

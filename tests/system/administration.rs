@@ -207,6 +207,8 @@ fn acknowledged_messages_fill_the_bytes_of_a_queue_only_after_a_seek() {
     assert!(described.contains("1 message behind") && described.contains("0 partitions full"));
     fails(c, "subscription seek q --to earliest", 1, "never acknowledged");
     fails(c, "subscription seek q --to 2", 1, "never acknowledged");
+    weir(c, "subscription snapshot q same");
+    weir(c, "subscription seek q --to-snapshot same");
     weir(c, "subscription seek q --to 10");
 }
 

@@ -79,6 +79,8 @@ pub struct Move {
     acked_after: u64,
     /// Offset from which the log fits into the quota of bytes, if the leader reports it.
     quota_start: Option<u64>,
+    /// Upper bound for the size of the log.
+    log_bytes: u64,
     topic_id: u64,
 }
 
@@ -99,6 +101,7 @@ impl Move {
             acked_above: own.acked_above,
             acked_after: snapshot.map_or(0, |snapshot| snapshot.acked_above),
             quota_start: own.quota_start_offset,
+            log_bytes: log.log_bytes + log.archived_bytes,
             topic_id: 0,
         }
     }
@@ -119,9 +122,16 @@ impl Move {
 
     /// Returns true if the backlog fills a quota after the seek. The quota can then remove any
     /// message: the seek ends the leases that protect some, and later leases protect others.
-    fn fills(&self, quota: &v1::BacklogQuota) -> bool {
+    fn fills(&self, quota: &v1::BacklogQuota, is_queue: bool) -> bool {
+        // Only in a queue, acknowledged messages take no room.
+        let counted =
+            if is_queue { self.backlog_after() } else { self.end.saturating_sub(self.to) };
+        let exceeds_bytes = |most| match self.quota_start {
+            Some(start) => counted > self.end.saturating_sub(start),
+            None => counted > 0 && self.log_bytes >= most,
+        };
         quota.messages.is_some_and(|most| self.backlog_after() >= most)
-            || (quota.bytes.is_some() && self.quota_start.is_none_or(|start| self.to < start))
+            || quota.bytes.is_some_and(exceeds_bytes)
     }
 
     /// Returns false if `repeated` and `skipped` are upper bounds, because it is unknown on which
@@ -144,8 +154,9 @@ pub struct LimitWarning {
 pub fn limit_warning(of: &v1::Subscription, moves: &[Move]) -> Option<LimitWarning> {
     let spec = of.effective_spec()?;
     let dropping = spec.backlog_quota.filter(|quota| !quota.refuse_publish);
-    let loses_backlog =
-        dropping.is_some_and(|quota| moves.is_empty() || moves.iter().any(|one| one.fills(&quota)));
+    let loses_backlog = dropping.is_some_and(|quota| {
+        moves.is_empty() || moves.iter().any(|one| one.fills(&quota, of.queue.is_some()))
+    });
     let is_limited = spec.message_ttl_ms.is_some() || spec.backlog_quota.is_some();
     let brings_back = moves.is_empty() || moves.iter().any(|one| one.repeated() > 0);
     if !(loses_backlog || (is_limited && brings_back)) {
@@ -235,7 +246,7 @@ impl Seek {
         {
             let message = format!(
                 "offset {offset} is outside of partition {} of {}, which has the offsets {start} to \
-                 {end}; choose another offset, or one partition",
+                 {end}; choose another offset",
                 one.partition, one.topic
             );
             return Err(refused(Code::OutOfRange, "OFFSET", message));
@@ -310,14 +321,18 @@ mod tests {
     fn a_seek_fills_a_quota_with_all_that_is_unacknowledged_afterwards() {
         let messages = |most| v1::BacklogQuota { messages: Some(most), ..Default::default() };
         let back = Move { from: 5, to: 2, end: 11, ..Move::default() };
-        assert!(back.fills(&messages(9)) && !back.fills(&messages(10)));
+        assert!(back.fills(&messages(9), false) && !back.fills(&messages(10), false));
 
-        let to_snapshot = Move { to: 5, acked_after: 5, ..back.clone() };
-        assert!(!to_snapshot.fills(&messages(2)));
+        let bytes = v1::BacklogQuota { bytes: Some(1_000), ..Default::default() };
+        let fills = |quota_start, log_bytes| {
+            Move { quota_start, log_bytes, ..back.clone() }.fills(&bytes, false)
+        };
+        assert!(!fills(Some(2), 5_000) && fills(Some(3), 5_000));
+        assert!(!fills(None, 999) && fills(None, 1_000));
 
-        let bytes = v1::BacklogQuota { bytes: Some(1 << 20), ..Default::default() };
-        let fills = |quota_start| Move { quota_start, ..back.clone() }.fills(&bytes);
-        assert_eq!([Some(2), Some(3), None].map(fills), [false, true, true]);
+        let to_snapshot = Move { to: 5, acked_after: 5, quota_start: Some(8), ..back };
+        assert!(!to_snapshot.fills(&messages(2), false));
+        assert!(!to_snapshot.fills(&bytes, true) && to_snapshot.fills(&bytes, false));
     }
 
     #[test]

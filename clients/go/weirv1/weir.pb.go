@@ -7465,8 +7465,8 @@ type SubscriptionStatus struct {
 	Undecodable uint64 `protobuf:"varint,38,opt,name=undecodable,proto3" json:"undecodable,omitempty"`
 	// True if the subscription is paused, and this leader has stopped delivering.
 	Paused bool `protobuf:"varint,39,opt,name=paused,proto3" json:"paused,omitempty"`
-	// Offset from which the log fits into the subscription's quota of bytes. A seek to an earlier
-	// offset exceeds the quota. Absent without such a quota, and before version 0.4.0.
+	// Estimated offset from which the log fits into the subscription's quota of bytes. A seek to an
+	// earlier offset can exceed the quota. Absent without such a quota, and before version 0.4.0.
 	QuotaStartOffset *uint64 `protobuf:"varint,40,opt,name=quota_start_offset,json=quotaStartOffset,proto3,oneof" json:"quota_start_offset,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

@@ -1555,8 +1555,8 @@ pub struct SubscriptionStatus {
     /// True if the subscription is paused, and this leader has stopped delivering.
     #[prost(bool, tag = "39")]
     pub paused: bool,
-    /// Offset from which the log fits into the subscription's quota of bytes. A seek to an earlier
-    /// offset exceeds the quota. Absent without such a quota, and before version 0.4.0.
+    /// Estimated offset from which the log fits into the subscription's quota of bytes. A seek to an
+    /// earlier offset can exceed the quota. Absent without such a quota, and before version 0.4.0.
     #[prost(uint64, optional, tag = "40")]
     pub quota_start_offset: ::core::option::Option<u64>,
 }

@@ -71,9 +71,10 @@ pub struct CursorStatus {
     pub position: u64,
     /// Number of acknowledged messages after it.
     pub acked_above: u64,
-    /// Estimated bytes that count for the quota of bytes; 0 without such a quota.
+    /// Estimated bytes of log from the position on. If they nearly reach the quota of a queue, only
+    /// its unacknowledged messages count.
     pub held_bytes: u64,
-    /// Offset from which the log fits into that quota.
+    /// Offset from which the log fits into the quota of bytes.
     pub quota_start: Option<u64>,
     /// Messages that limits have removed.
     pub losses: Losses,
@@ -290,22 +291,23 @@ fn observe(group: &Replica, meta: &Metadata) -> GroupStatus {
     let cursors = cursors.map(|(subscription, cursor)| {
         let (position, acked_above) = cursor.within(tail.start_offset());
         let found = meta.subscription_by_id(SubscriptionId(subscription));
-        let quota_bytes = found.and_then(|found| Some(found.spec.backlog_quota?.bytes));
-        let quota_bytes = quota_bytes.filter(|bytes| *bytes > 0);
-        let range = OffsetRange { start: position, end: tail.high_watermark() };
+        let quota =
+            found.and_then(|found| found.spec.backlog_quota).filter(|quota| quota.bytes > 0);
         let is_queue = found.is_some_and(|found| found.queue.is_some());
-        let held_bytes = match quota_bytes {
-            None => 0,
-            Some(_) if is_queue => group.bytes_of_ranges(cursor.pending(range)),
-            Some(_) => group.bytes_from(position),
-        };
+
+        // Walking the gaps between a queue's acknowledgements is slow, and mostly not needed.
+        let mut held_bytes = group.bytes_from(position);
+        if is_queue && quota.is_some_and(|quota| quota.is_nearly_reached(0, held_bytes)) {
+            let range = OffsetRange { start: position, end: tail.high_watermark() };
+            held_bytes = group.bytes_of_ranges(cursor.pending(range));
+        }
 
         CursorStatus {
             subscription,
             position,
             acked_above,
             held_bytes,
-            quota_start: quota_bytes.map(|bytes| group.offset_of_last(bytes)),
+            quota_start: quota.map(|quota| group.offset_of_last(quota.bytes)),
             losses: cursor.losses(),
             oldest_failures: cursor.deliveries(position),
         }

@@ -70,9 +70,12 @@ async fn warning(
     }
 
     let cluster = client.cluster();
-    let Ok(snapshot) = snapshot.map(|name| snapshot_of(&cluster, of, name)).transpose() else {
-        return Ok(None); // the brokers refuse the seek, with their reason
-    };
+    let snapshot = snapshot.map(|name| snapshot_of(&cluster, of, name)).transpose();
+    let snapshot = snapshot.map_err(|error| Error::Refused {
+        code: Code::NotFound,
+        reason: "NO_SNAPSHOT".to_owned(),
+        message: error.to_string(),
+    })?;
     Ok(limit_warning(of, &reported_moves(client, of, snapshot).await.unwrap_or_default()))
 }
 

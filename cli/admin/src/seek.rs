@@ -79,6 +79,8 @@ pub struct Move {
     acked_after: u64,
     /// Offset from which the log fits into the quota of bytes, if the leader reports it.
     quota_start: Option<u64>,
+    /// End of the log, which is after `end` if an open transaction holds records back.
+    log_end: u64,
     /// Upper bound for the size of the log.
     log_bytes: u64,
     topic_id: u64,
@@ -101,6 +103,7 @@ impl Move {
             acked_above: own.acked_above,
             acked_after: snapshot.map_or(0, |snapshot| snapshot.acked_above),
             quota_start: own.quota_start_offset,
+            log_end: log.high_watermark,
             log_bytes: log.log_bytes + log.archived_bytes,
             topic_id: 0,
         }
@@ -123,15 +126,17 @@ impl Move {
     /// Returns true if the backlog fills a quota after the seek. The quota can then remove any
     /// message: the seek ends the leases that protect some, and later leases protect others.
     fn fills(&self, quota: &v1::BacklogQuota, is_queue: bool) -> bool {
+        let end = self.log_end.max(self.end);
+        let offsets = end.saturating_sub(self.to);
+        let unacked = offsets.saturating_sub(self.acked_after);
+
         // Only in a queue, acknowledged messages take no room.
-        let counted =
-            if is_queue { self.backlog_after() } else { self.end.saturating_sub(self.to) };
+        let counted = if is_queue { unacked } else { offsets };
         let exceeds_bytes = |most| match self.quota_start {
-            Some(start) => counted > self.end.saturating_sub(start),
+            Some(start) => counted > end.saturating_sub(start),
             None => counted > 0 && self.log_bytes >= most,
         };
-        quota.messages.is_some_and(|most| self.backlog_after() >= most)
-            || quota.bytes.is_some_and(exceeds_bytes)
+        quota.messages.is_some_and(|most| unacked >= most) || quota.bytes.is_some_and(exceeds_bytes)
     }
 
     /// Returns false if `repeated` and `skipped` are upper bounds, because it is unknown on which
@@ -152,7 +157,7 @@ pub struct LimitWarning {
 /// Returns the warning for a seek, if the subscription or its policy limits the backlog. `moves`
 /// is empty if they are unknown.
 pub fn limit_warning(of: &v1::Subscription, moves: &[Move]) -> Option<LimitWarning> {
-    let spec = of.effective_spec()?;
+    let spec = of.effective_spec().filter(|_| !of.topics.is_empty())?;
     let dropping = spec.backlog_quota.filter(|quota| !quota.refuse_publish);
     let loses_backlog = dropping.is_some_and(|quota| {
         moves.is_empty() || moves.iter().any(|one| one.fills(&quota, of.queue.is_some()))
@@ -323,6 +328,9 @@ mod tests {
         let back = Move { from: 5, to: 2, end: 11, ..Move::default() };
         assert!(back.fills(&messages(9), false) && !back.fills(&messages(10), false));
 
+        let with_open_transaction = Move { log_end: 12, ..back.clone() };
+        assert!(with_open_transaction.fills(&messages(10), false));
+
         let bytes = v1::BacklogQuota { bytes: Some(1_000), ..Default::default() };
         let fills = |quota_start, log_bytes| {
             Move { quota_start, log_bytes, ..back.clone() }.fills(&bytes, false)
@@ -340,7 +348,8 @@ mod tests {
         let quota = v1::BacklogQuota { messages: Some(3), ..Default::default() };
         let limited = v1::SubscriptionSpec { backlog_quota: Some(quota), ..Default::default() };
         let policy = v1::PolicyEffect { name: "cap".into(), spec: Some(limited), queue: None };
-        let plain = v1::Subscription { spec: Some(Default::default()), ..Default::default() };
+        let (spec, topics) = (Some(Default::default()), vec!["t".to_owned()]);
+        let plain = v1::Subscription { spec, topics, ..Default::default() };
         let queue = v1::Subscription { policy: Some(policy), ..plain.clone() };
         let back = Move { to: 0, end: 7, backlog: 1, acked_above: 6, ..Move::default() };
         let forward = Move { to: 7, ..back.clone() };
@@ -351,6 +360,7 @@ mod tests {
         assert!(limit_warning(&queue, &[]).unwrap().loses_backlog, "the moves are unknown");
         assert_eq!(limit_warning(&queue, &[forward]), None);
         assert_eq!(limit_warning(&plain, &back), None);
+        assert_eq!(limit_warning(&v1::Subscription { topics: Vec::new(), ..queue }, &[]), None);
     }
 
     #[test]

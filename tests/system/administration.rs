@@ -191,6 +191,18 @@ fn a_seek_needs_a_confirmation_if_the_quota_would_remove_an_unacknowledged_messa
 }
 
 #[test]
+fn a_script_still_seeks_if_a_filter_excludes_what_would_fill_the_quota() {
+    let c = &Cluster::start(1);
+    weir(c, "topic create t --partitions 1");
+    weir(c, "subscription create s --topic t --filter key!='x' --backlog-quota-messages 3");
+    publish(c, "t --key k", "waits");
+    publish(c, "t --key x", "a b c d e f");
+
+    weir(c, "subscription seek s --to earliest");
+    assert_eq!(values(c, "subscription peek s"), "waits");
+}
+
+#[test]
 fn acknowledged_messages_fill_the_bytes_of_a_queue_only_after_a_seek() {
     let c = &Cluster::start(1);
     weir(c, "topic create q --partitions 1");
@@ -206,10 +218,10 @@ fn acknowledged_messages_fill_the_bytes_of_a_queue_only_after_a_seek() {
     let described = weir(c, "subscription describe q");
     assert!(described.contains("1 message behind") && described.contains("0 partitions full"));
     fails(c, "subscription seek q --to earliest", 1, "never acknowledged");
-    fails(c, "subscription seek q --to 2", 1, "never acknowledged");
     weir(c, "subscription snapshot q same");
     weir(c, "subscription seek q --to-snapshot same");
-    weir(c, "subscription seek q --to 10");
+    let (code, _, said) = run(c, &["subscription", "seek", "q", "--to", "2"], "");
+    assert!(code == 0 && said.contains("can then remove"), "{code}: {said}");
 }
 
 #[test]

@@ -123,20 +123,35 @@ impl Move {
         self.end.saturating_sub(self.to).saturating_sub(self.acked_after)
     }
 
-    /// Returns true if the backlog fills a quota after the seek. The quota can then remove any
+    /// Returns the number of messages from an offset on that are unacknowledged after the seek.
+    fn unacked_from(&self, offset: u64) -> u64 {
+        self.log_end.max(self.end).saturating_sub(offset).saturating_sub(self.acked_after)
+    }
+
+    /// Returns true if the log from an offset on exceeds the quota of bytes after the seek, or
+    /// `None` if the leader does not say.
+    fn exceeds_bytes_from(&self, offset: u64, is_queue: bool) -> Option<bool> {
+        // Only in a queue, acknowledged messages take no room.
+        let free = if is_queue { self.acked_after } else { 0 };
+        self.quota_start.map(|start| offset + free < start)
+    }
+
+    /// Returns true if the backlog may fill a quota after the seek. The quota can then remove any
     /// message: the seek ends the leases that protect some, and later leases protect others.
     fn fills(&self, quota: &v1::BacklogQuota, is_queue: bool) -> bool {
-        let end = self.log_end.max(self.end);
-        let offsets = end.saturating_sub(self.to);
-        let unacked = offsets.saturating_sub(self.acked_after);
-
-        // Only in a queue, acknowledged messages take no room.
-        let counted = if is_queue { unacked } else { offsets };
-        let exceeds_bytes = |most| match self.quota_start {
-            Some(start) => counted > end.saturating_sub(start),
-            None => counted > 0 && self.log_bytes >= most,
+        let unacked = self.unacked_from(self.to);
+        let exceeds_bytes = |most| {
+            let reported = self.exceeds_bytes_from(self.to, is_queue);
+            reported.unwrap_or(unacked > 0 && self.log_bytes >= most)
         };
         quota.messages.is_some_and(|most| unacked >= most) || quota.bytes.is_some_and(exceeds_bytes)
+    }
+
+    /// Returns true if a quota removes the oldest unacknowledged message after a seek back.
+    fn displaces_backlog(&self, quota: &v1::BacklogQuota, is_queue: bool) -> bool {
+        let exceeds = quota.messages.is_some_and(|most| self.unacked_from(self.from) > most)
+            || self.exceeds_bytes_from(self.from, is_queue) == Some(true);
+        self.backlog > 0 && self.to <= self.from && exceeds
     }
 
     /// Returns false if `repeated` and `skipped` are upper bounds, because it is unknown on which
@@ -150,7 +165,7 @@ impl Move {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitWarning {
     pub text: String,
-    /// True if the quota can remove messages that were never acknowledged.
+    /// True if the quota is known to drop a message that was never acknowledged.
     pub loses_backlog: bool,
 }
 
@@ -159,16 +174,28 @@ pub struct LimitWarning {
 pub fn limit_warning(of: &v1::Subscription, moves: &[Move]) -> Option<LimitWarning> {
     let spec = of.effective_spec().filter(|_| !of.topics.is_empty())?;
     let dropping = spec.backlog_quota.filter(|quota| !quota.refuse_publish);
-    let loses_backlog = dropping.is_some_and(|quota| {
-        moves.is_empty() || moves.iter().any(|one| one.fills(&quota, of.queue.is_some()))
+    let is_queue = of.queue.is_some();
+    let may_fill = dropping.is_some_and(|quota| {
+        moves.is_empty() || moves.iter().any(|one| one.fills(&quota, is_queue))
     });
     let is_limited = spec.message_ttl_ms.is_some() || spec.backlog_quota.is_some();
     let brings_back = moves.is_empty() || moves.iter().any(|one| one.repeated() > 0);
-    if !(loses_backlog || (is_limited && brings_back)) {
+    if !(may_fill || (is_limited && brings_back)) {
         return None;
     }
 
+    // Offsets say little about the messages that a filter selects, and dead letters are not lost.
+    let selects_all =
+        spec.filter.is_empty() && spec.selector.is_empty() && spec.routing_keys.is_empty();
+    let has_dead_letters = !spec.dead_letter_topic.is_empty()
+        || of.effective_queue().is_some_and(|queue| queue.dead_letters.is_some());
+    let loses_backlog = dropping
+        .filter(|_| selects_all && !has_dead_letters)
+        .is_some_and(|quota| moves.iter().any(|one| one.displaces_backlog(&quota, is_queue)));
+
     let effect = if loses_backlog {
+        "The quota will then drop messages that were never acknowledged."
+    } else if may_fill {
         "The quota can then remove messages that were never acknowledged."
     } else {
         "At these limits, messages are removed or publishes are refused."
@@ -344,10 +371,26 @@ mod tests {
     }
 
     #[test]
+    fn a_quota_displaces_the_backlog_only_if_it_reaches_the_position() {
+        let messages = |most| v1::BacklogQuota { messages: Some(most), ..Default::default() };
+        let back = Move { from: 5, to: 0, end: 9, backlog: 1, acked_above: 3, ..Move::default() };
+        assert!(back.displaces_backlog(&messages(3), false));
+        assert!(!back.displaces_backlog(&messages(4), false));
+        assert!(Move { log_end: 10, ..back.clone() }.displaces_backlog(&messages(4), false));
+        assert!(!Move { to: 6, ..back.clone() }.displaces_backlog(&messages(1), false));
+
+        let bytes = v1::BacklogQuota { bytes: Some(1_000), ..Default::default() };
+        let displaces =
+            |quota_start| Move { quota_start, ..back.clone() }.displaces_backlog(&bytes, false);
+        assert_eq!([Some(5), Some(6), None].map(displaces), [false, true, false]);
+    }
+
+    #[test]
     fn a_warning_names_the_policy_that_limits_the_backlog() {
         let quota = v1::BacklogQuota { messages: Some(3), ..Default::default() };
         let limited = v1::SubscriptionSpec { backlog_quota: Some(quota), ..Default::default() };
-        let policy = v1::PolicyEffect { name: "cap".into(), spec: Some(limited), queue: None };
+        let policy =
+            v1::PolicyEffect { name: "cap".into(), spec: Some(limited.clone()), queue: None };
         let (spec, topics) = (Some(Default::default()), vec!["t".to_owned()]);
         let plain = v1::Subscription { spec, topics, ..Default::default() };
         let queue = v1::Subscription { policy: Some(policy), ..plain.clone() };
@@ -357,7 +400,20 @@ mod tests {
         let back = [back];
         let warning = limit_warning(&queue, &back).unwrap();
         assert!(warning.loses_backlog && warning.text.contains("queue policy cap"), "{warning:?}");
-        assert!(limit_warning(&queue, &[]).unwrap().loses_backlog, "the moves are unknown");
+
+        let only_warns = |of: &v1::Subscription, moves: &[Move]| {
+            let warning = limit_warning(of, moves).unwrap();
+            !warning.loses_backlog && warning.text.contains("never acknowledged")
+        };
+        let with = |spec| v1::Subscription { spec: Some(spec), ..plain.clone() };
+        let filtered = v1::SubscriptionSpec { filter: "key == 'a'".into(), ..limited.clone() };
+        let rescued = v1::SubscriptionSpec { dead_letter_topic: "dead".into(), ..limited };
+        let without_backlog = Move { from: 7, backlog: 0, acked_above: 0, ..back[0].clone() };
+        assert!(only_warns(&queue, &[]), "the moves are unknown");
+        assert!(only_warns(&queue, &[without_backlog]));
+        assert!(only_warns(&with(filtered), &back));
+        assert!(only_warns(&with(rescued), &back));
+
         assert_eq!(limit_warning(&queue, &[forward]), None);
         assert_eq!(limit_warning(&plain, &back), None);
         assert_eq!(limit_warning(&v1::Subscription { topics: Vec::new(), ..queue }, &[]), None);

@@ -59,14 +59,13 @@ async fn warning(
         return Ok(None);
     }
 
-    if let Some(to) = to {
+    // Only a preview finds the offset of a time. It needs a grant on the topics, and all leaders.
+    if let Some(to) = to.filter(|to| *to != From::Earliest) {
         let target = Target::Subscription(of.name.clone());
-        let preview = Seek { target, to, topic: None, partition: None }.preview(client).await;
-        match preview {
-            Ok(moves) => return Ok(limit_warning(of, &moves)),
-            Err(error @ Error::Refused { code: Code::OutOfRange, .. }) => return Err(error.into()),
-            Err(_) => {}
-        }
+        return match (Seek { target, to, topic: None, partition: None }).preview(client).await {
+            Err(error @ Error::Refused { code: Code::OutOfRange, .. }) => Err(error.into()),
+            preview => Ok(limit_warning(of, &preview.unwrap_or_default())),
+        };
     }
 
     let cluster = client.cluster();
@@ -76,11 +75,15 @@ async fn warning(
         reason: "NO_SNAPSHOT".to_owned(),
         message: error.to_string(),
     })?;
-    Ok(limit_warning(of, &reported_moves(client, of, snapshot).await.unwrap_or_default()))
+    let moves = reported_moves(client, of, snapshot).await.unwrap_or_default();
+
+    let warning = limit_warning(of, &moves);
+    let is_known = moves.len() >= partition_count(&cluster, of)
+        || warning.as_ref().is_some_and(|warning| warning.loses_backlog);
+    Ok(if is_known { warning } else { limit_warning(of, &[]) })
 }
 
-/// Returns the moves to a snapshot, or else to the start, if all leaders report. Unlike a preview,
-/// this needs no grant on the topics.
+/// Returns the moves to a snapshot, or else to the start, in the partitions whose leaders report.
 async fn reported_moves(
     client: &Client,
     of: &v1::Subscription,
@@ -95,10 +98,10 @@ async fn reported_moves(
     let logs = read_by(client, of).await.ok()?;
     let reported = |(log, own): (&v1::PartitionStatus, _)| {
         let same = stored.iter().find(|(other, _)| other.group == log.group);
-        Move::reported(log, own, same.map(|(_, status)| *status))
+        let is_known = snapshot.is_none() || same.is_some();
+        is_known.then(|| Move::reported(log, own, same.map(|(_, status)| *status)))
     };
-    let moves = Vec::from_iter(positions_of(&of.name, &logs).into_iter().map(reported));
-    (moves.len() >= partition_count(&client.cluster(), of)).then_some(moves)
+    Some(positions_of(&of.name, &logs).into_iter().filter_map(reported).collect())
 }
 
 fn snapshot_of<'a>(

@@ -81,6 +81,10 @@ pub struct Move {
     quota_start: Option<u64>,
     /// End of the log, which is after `end` if an open transaction holds records back.
     log_end: u64,
+    /// Offsets before `log_end` that an open transaction holds back.
+    held_back: u64,
+    /// Records of aborted transactions from `from` on, if the leader reports them.
+    aborted: Option<u64>,
     /// Upper bound for the size of the log.
     log_bytes: u64,
     topic_id: u64,
@@ -104,6 +108,8 @@ impl Move {
             acked_after: snapshot.map_or(0, |snapshot| snapshot.acked_above),
             quota_start: own.quota_start_offset,
             log_end: log.high_watermark,
+            held_back: log.held_back,
+            aborted: own.aborted,
             log_bytes: log.log_bytes + log.archived_bytes,
             topic_id: 0,
         }
@@ -149,8 +155,12 @@ impl Move {
 
     /// Returns true if a quota removes the oldest unacknowledged message after a seek back.
     fn displaces_backlog(&self, quota: &v1::BacklogQuota, is_queue: bool) -> bool {
-        let exceeds = quota.messages.is_some_and(|most| self.unacked_from(self.from) > most)
-            || self.exceeds_bytes_from(self.from, is_queue) == Some(true);
+        // A quota counts no aborted records, and an open transaction may be aborted yet.
+        let Some(aborted) = self.aborted else { return false };
+        let counted_from = self.from + aborted + self.held_back;
+
+        let exceeds = quota.messages.is_some_and(|most| self.unacked_from(counted_from) > most)
+            || self.exceeds_bytes_from(counted_from, is_queue) == Some(true);
         self.backlog > 0 && self.to <= self.from && exceeds
     }
 
@@ -374,9 +384,13 @@ mod tests {
     fn a_quota_displaces_the_backlog_only_if_it_reaches_the_position() {
         let messages = |most| v1::BacklogQuota { messages: Some(most), ..Default::default() };
         let back = Move { from: 5, to: 0, end: 9, backlog: 1, acked_above: 3, ..Move::default() };
+        assert!(!back.displaces_backlog(&messages(3), false), "an older leader");
+
+        let back = Move { aborted: Some(0), ..back };
         assert!(back.displaces_backlog(&messages(3), false));
         assert!(!back.displaces_backlog(&messages(4), false));
-        assert!(Move { log_end: 10, ..back.clone() }.displaces_backlog(&messages(4), false));
+        assert!(!Move { aborted: Some(1), ..back.clone() }.displaces_backlog(&messages(3), false));
+        assert!(!Move { held_back: 1, ..back.clone() }.displaces_backlog(&messages(3), false));
         assert!(!Move { to: 6, ..back.clone() }.displaces_backlog(&messages(1), false));
 
         let bytes = v1::BacklogQuota { bytes: Some(1_000), ..Default::default() };
@@ -395,6 +409,7 @@ mod tests {
         let plain = v1::Subscription { spec, topics, ..Default::default() };
         let queue = v1::Subscription { policy: Some(policy), ..plain.clone() };
         let back = Move { to: 0, end: 7, backlog: 1, acked_above: 6, ..Move::default() };
+        let back = Move { aborted: Some(0), ..back };
         let forward = Move { to: 7, ..back.clone() };
 
         let back = [back];

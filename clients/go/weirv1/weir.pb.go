@@ -7468,8 +7468,11 @@ type SubscriptionStatus struct {
 	// Estimated offset from which the log fits into the subscription's quota of bytes. A seek to an
 	// earlier offset can exceed the quota. Absent without such a quota, and before version 0.4.0.
 	QuotaStartOffset *uint64 `protobuf:"varint,40,opt,name=quota_start_offset,json=quotaStartOffset,proto3,oneof" json:"quota_start_offset,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Number of records of aborted transactions from the position on, which a quota does not count.
+	// Absent without a quota, and before version 0.4.0.
+	Aborted       *uint64 `protobuf:"varint,41,opt,name=aborted,proto3,oneof" json:"aborted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SubscriptionStatus) Reset() {
@@ -7659,6 +7662,13 @@ func (x *SubscriptionStatus) GetPaused() bool {
 func (x *SubscriptionStatus) GetQuotaStartOffset() uint64 {
 	if x != nil && x.QuotaStartOffset != nil {
 		return *x.QuotaStartOffset
+	}
+	return 0
+}
+
+func (x *SubscriptionStatus) GetAborted() uint64 {
+	if x != nil && x.Aborted != nil {
+		return *x.Aborted
 	}
 	return 0
 }
@@ -16340,7 +16350,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\ain_sync\x18\x02 \x01(\bR\x06inSync\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12%\n" +
 	"\x0eentries_behind\x18\x04 \x01(\x04R\rentriesBehind\x12!\n" +
-	"\fbytes_behind\x18\x05 \x01(\x04R\vbytesBehind\"\xd2\x06\n" +
+	"\fbytes_behind\x18\x05 \x01(\x04R\vbytesBehind\"\xfd\x06\n" +
 	"\x12SubscriptionStatus\x12\"\n" +
 	"\fsubscription\x18\x01 \x01(\tR\fsubscription\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x18\n" +
@@ -16370,11 +16380,14 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0foldest_failures\x18% \x01(\rR\x0eoldestFailures\x12 \n" +
 	"\vundecodable\x18& \x01(\x04R\vundecodable\x12\x16\n" +
 	"\x06paused\x18' \x01(\bR\x06paused\x121\n" +
-	"\x12quota_start_offset\x18( \x01(\x04H\x02R\x10quotaStartOffset\x88\x01\x01B\f\n" +
+	"\x12quota_start_offset\x18( \x01(\x04H\x02R\x10quotaStartOffset\x88\x01\x01\x12\x1d\n" +
+	"\aaborted\x18) \x01(\x04H\x03R\aaborted\x88\x01\x01B\f\n" +
 	"\n" +
 	"_oldest_msB\x10\n" +
 	"\x0e_push_error_msB\x15\n" +
-	"\x13_quota_start_offset\"\xcb\x01\n" +
+	"\x13_quota_start_offsetB\n" +
+	"\n" +
+	"\b_aborted\"\xcb\x01\n" +
 	"\x12GetMetadataRequest\x12\x16\n" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +

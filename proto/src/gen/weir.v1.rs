@@ -1559,6 +1559,10 @@ pub struct SubscriptionStatus {
     /// earlier offset can exceed the quota. Absent without such a quota, and before version 0.4.0.
     #[prost(uint64, optional, tag = "40")]
     pub quota_start_offset: ::core::option::Option<u64>,
+    /// Number of records of aborted transactions from the position on, which a quota does not count.
+    /// Absent without a quota, and before version 0.4.0.
+    #[prost(uint64, optional, tag = "41")]
+    pub aborted: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMetadataRequest {

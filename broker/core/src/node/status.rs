@@ -76,6 +76,8 @@ pub struct CursorStatus {
     pub held_bytes: u64,
     /// Offset from which the log fits into the quota of bytes.
     pub quota_start: Option<u64>,
+    /// Records of aborted transactions from the position on, if the subscription has a quota.
+    pub aborted: Option<u64>,
     /// Messages that limits have removed.
     pub losses: Losses,
     /// Failed deliveries of the message at the position.
@@ -291,14 +293,13 @@ fn observe(group: &Replica, meta: &Metadata) -> GroupStatus {
     let cursors = cursors.map(|(subscription, cursor)| {
         let (position, acked_above) = cursor.within(tail.start_offset());
         let found = meta.subscription_by_id(SubscriptionId(subscription));
-        let quota =
-            found.and_then(|found| found.spec.backlog_quota).filter(|quota| quota.bytes > 0);
+        let quota = found.and_then(|found| found.spec.backlog_quota);
         let is_queue = found.is_some_and(|found| found.queue.is_some());
+        let range = OffsetRange { start: position, end: tail.high_watermark() };
 
         // Walking the gaps between a queue's acknowledgements is slow, and mostly not needed.
         let mut held_bytes = group.bytes_from(position);
         if is_queue && quota.is_some_and(|quota| quota.is_nearly_reached(0, held_bytes)) {
-            let range = OffsetRange { start: position, end: tail.high_watermark() };
             held_bytes = group.bytes_of_ranges(cursor.pending(range));
         }
 
@@ -307,7 +308,10 @@ fn observe(group: &Replica, meta: &Metadata) -> GroupStatus {
             position,
             acked_above,
             held_bytes,
-            quota_start: quota.map(|quota| group.offset_of_last(quota.bytes)),
+            quota_start: quota
+                .filter(|quota| quota.bytes > 0)
+                .map(|quota| group.offset_of_last(quota.bytes)),
+            aborted: quota.map(|_| tail.aborted_in(range)),
             losses: cursor.losses(),
             oldest_failures: cursor.deliveries(position),
         }

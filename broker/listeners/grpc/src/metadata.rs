@@ -273,6 +273,7 @@ async fn describe_page(
                 consumers: backlog.consumers as u32,
                 backlog_full: backlog.is_full,
                 quota_start_offset: cursor.quota_start,
+                aborted: cursor.aborted,
                 stalled_by: match backlog.stall {
                     Some(weir_engine::model::Stall::Waiting) => "waiting".to_owned(),
                     Some(weir_engine::model::Stall::DeadLetters) => "deadLetters".to_owned(),

@@ -69,12 +69,9 @@ async fn warning(
     }
 
     let cluster = client.cluster();
-    let snapshot = snapshot.map(|name| snapshot_of(&cluster, of, name)).transpose();
-    let snapshot = snapshot.map_err(|error| Error::Refused {
-        code: Code::NotFound,
-        reason: "NO_SNAPSHOT".to_owned(),
-        message: error.to_string(),
-    })?;
+    let Ok(snapshot) = snapshot.map(|name| snapshot_of(&cluster, of, name)).transpose() else {
+        return Ok(limit_warning(of, &[])); // the leaders may know it already
+    };
     let moves = reported_moves(client, of, snapshot).await.unwrap_or_default();
 
     let warning = limit_warning(of, &moves);

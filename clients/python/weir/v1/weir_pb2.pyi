@@ -1221,7 +1221,7 @@ class ReplicaStatus(_message.Message):
     def __init__(self, broker: _Optional[int] = ..., in_sync: bool = ..., voter: bool = ..., entries_behind: _Optional[int] = ..., bytes_behind: _Optional[int] = ...) -> None: ...
 
 class SubscriptionStatus(_message.Message):
-    __slots__ = ("subscription", "position", "backlog", "acked_above", "oldest_ms", "backlog_bytes", "push_refusal", "consumers", "backlog_full", "expired", "overflowed", "stalled_by", "filter_warning", "filter_failures", "push_error", "push_error_ms", "push_failing", "skipped", "in_flight", "oldest_failures", "undecodable", "paused", "quota_start_offset")
+    __slots__ = ("subscription", "position", "backlog", "acked_above", "oldest_ms", "backlog_bytes", "push_refusal", "consumers", "backlog_full", "expired", "overflowed", "stalled_by", "filter_warning", "filter_failures", "push_error", "push_error_ms", "push_failing", "skipped", "in_flight", "oldest_failures", "undecodable", "paused", "quota_start_offset", "aborted")
     SUBSCRIPTION_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     BACKLOG_FIELD_NUMBER: _ClassVar[int]
@@ -1245,6 +1245,7 @@ class SubscriptionStatus(_message.Message):
     UNDECODABLE_FIELD_NUMBER: _ClassVar[int]
     PAUSED_FIELD_NUMBER: _ClassVar[int]
     QUOTA_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    ABORTED_FIELD_NUMBER: _ClassVar[int]
     subscription: str
     position: int
     backlog: int
@@ -1268,7 +1269,8 @@ class SubscriptionStatus(_message.Message):
     undecodable: int
     paused: bool
     quota_start_offset: int
-    def __init__(self, subscription: _Optional[str] = ..., position: _Optional[int] = ..., backlog: _Optional[int] = ..., acked_above: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., backlog_bytes: _Optional[int] = ..., push_refusal: _Optional[str] = ..., consumers: _Optional[int] = ..., backlog_full: bool = ..., expired: _Optional[int] = ..., overflowed: _Optional[int] = ..., stalled_by: _Optional[str] = ..., filter_warning: _Optional[str] = ..., filter_failures: _Optional[int] = ..., push_error: _Optional[str] = ..., push_error_ms: _Optional[int] = ..., push_failing: bool = ..., skipped: _Optional[int] = ..., in_flight: _Optional[int] = ..., oldest_failures: _Optional[int] = ..., undecodable: _Optional[int] = ..., paused: bool = ..., quota_start_offset: _Optional[int] = ...) -> None: ...
+    aborted: int
+    def __init__(self, subscription: _Optional[str] = ..., position: _Optional[int] = ..., backlog: _Optional[int] = ..., acked_above: _Optional[int] = ..., oldest_ms: _Optional[int] = ..., backlog_bytes: _Optional[int] = ..., push_refusal: _Optional[str] = ..., consumers: _Optional[int] = ..., backlog_full: bool = ..., expired: _Optional[int] = ..., overflowed: _Optional[int] = ..., stalled_by: _Optional[str] = ..., filter_warning: _Optional[str] = ..., filter_failures: _Optional[int] = ..., push_error: _Optional[str] = ..., push_error_ms: _Optional[int] = ..., push_failing: bool = ..., skipped: _Optional[int] = ..., in_flight: _Optional[int] = ..., oldest_failures: _Optional[int] = ..., undecodable: _Optional[int] = ..., paused: bool = ..., quota_start_offset: _Optional[int] = ..., aborted: _Optional[int] = ...) -> None: ...
 
 class GetMetadataRequest(_message.Message):
     __slots__ = ("topics", "page_token", "known_version", "known_digest", "only_routes")

@@ -14,6 +14,7 @@ mod peek;
 mod purge;
 mod queue_policy;
 mod queue_settings;
+mod recall;
 mod removal;
 mod resource;
 #[cfg(test)]

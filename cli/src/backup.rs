@@ -114,16 +114,20 @@ fn replicas(text: &str) -> Result<u32, String> {
 }
 
 /// Shows the progress on a terminal.
-struct Progress {
+pub(crate) struct Progress {
     bar: ProgressBar,
     output: Output,
 }
 
 impl Progress {
-    fn new(output: Output) -> Arc<Self> {
+    pub(crate) fn new(output: Output) -> Arc<Self> {
         let style = ProgressStyle::with_template("{spinner} {bytes} {bytes_per_sec} {elapsed}");
         let bar = ProgressBar::no_length().with_style(style.expect("a right template"));
         Arc::new(Self { bar, output })
+    }
+
+    pub(crate) fn finish(&self) {
+        self.bar.finish_and_clear();
     }
 }
 
@@ -209,7 +213,7 @@ pub(crate) async fn backup(
     let options = BackupOptions { topics, since, skips_unavailable: skip_unavailable };
     let taken =
         weir_backup::backup(&client, &target, &options, progress.clone(), stop.requested()).await;
-    progress.bar.finish_and_clear();
+    progress.finish();
     let (text, mut json) = summary("backed up", taken?);
     if target == Location::Standard {
         output.note(text);
@@ -252,13 +256,14 @@ pub(crate) async fn restore(
         new_name,
         replicas,
         only_finishes: finish,
+        recall: None,
     };
     let (observer, stop) = (progress.clone(), stop.requested());
     let restored = match &archive {
         Some(url) => archive::restore(client, url, point, options, observer, stop).await,
         None => weir_backup::restore(client, &backups, &options, observer, stop).await,
     };
-    progress.bar.finish_and_clear();
+    progress.finish();
     let (text, json) = summary("restored", restored?);
     Ok(output.done(text, json)?)
 }

@@ -21,9 +21,13 @@ SUITES = {
     "store": "binary(store)",
     "operator": "binary_id(weir-operator)",
     "store-lib": "binary_id(weir-store)",
+    "findings": "binary(surveys)",
+    "scripted": "binary(scripted)",
+    "system": "binary(system)",
 }
 # Builds those programs. With --workspace, the features are those of the ordinary tests.
-TARGETS = "--workspace --lib --test scenarios --test seeds --test segments --test broker --test store"
+TEST_PROGRAMS = ("scenarios", "seeds", "segments", "broker", "store", "surveys", "scripted", "system")
+TARGETS = "--workspace --lib " + " ".join(f"--test {name}" for name in TEST_PROGRAMS)
 # All tests of a folder as SUITE/REGEX, the cheapest first. The first matching folder counts.
 FOLDER_TESTS = {
     "broker/archive/": ["segments/.", "scenarios/archive::", "seeds/the_archive"],

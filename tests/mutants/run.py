@@ -37,6 +37,7 @@ class Workspace:
             "NEXTEST_PROFILE": "default",
             "RUNS": os.environ.get("RUNS") or "300",
             "RUST_BACKTRACE": "0",
+            "WEIR_BIN_DIR": str(target / "debug"),
         }
         # For each suite, the tests that have detected a mutation.
         self.killers: dict[str, set[str]] = defaultdict(set)
@@ -64,7 +65,10 @@ class Workspace:
             subprocess.check_call([*copy, "./", self.tree], cwd=draft)
 
     def build(self) -> None:
-        """Compiles the tests, and saves what nextest needs to run them without Cargo."""
+        """Compiles the tests and the programs that they start, and saves what nextest needs to run them without Cargo."""
+        programs = "cargo build --profile test --locked --workspace --bin weir --bin weir-broker --test system"
+        subprocess.check_call(programs.split(), cwd=self.tree, env=self.env)
+
         commands = {
             self.packages: "cargo metadata --locked --all-features --format-version 1",
             self.binaries: f"cargo nextest list --locked --list-type binaries-only --message-format json {TARGETS}",

@@ -963,6 +963,7 @@ fn json_output_has_the_documented_fields_and_errors_are_json_too() {
         ("subscription pause", r#"{"name": "default/mail", "paused": true}"#, &["mail"]),
         ("subscription purge", r#"{"name": "default/mail"}"#, &["mail", "--yes"]),
         ("topic offsets", r#"[{"partition": 0, "startOffset": 0}]"#, &["orders"]),
+        ("topic recall", r#"{"name": "default/orders", "records": 0}"#, &["orders"]),
         ("topic trim", r#"{"partitions": [{"partition": 0}]}"#, &["orders", "--all", "--yes"]),
         ("queue-policy set", r#"{"result": "created"}"#, &["p", "^q", r#"{"max-length": 5}"#]),
         ("queue-policy list", r#"[{"applyTo": "all", "definition": {"max-length": 5}}]"#, &[]),

@@ -1,5 +1,6 @@
 //! Tests with broker processes, in one program: linking one for each file would take minutes.
 
+mod addresses;
 mod administration;
 mod amqp;
 mod archive;
@@ -41,6 +42,7 @@ mod prefetch;
 mod processes;
 mod queues;
 mod quotas;
+mod recall;
 mod records;
 mod remedies;
 mod replicas;

@@ -3,6 +3,7 @@
 //! activate it. A broker with an empty disk joins an existing cluster under a new id; without one
 //! it waits.
 
+use crate::addresses::PeerAddresses;
 use crate::dial::{self, Target, hello};
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -44,6 +45,7 @@ pub struct Formation {
     pub me: Broker,
     /// Connects to other brokers.
     pub dialer: Dialer,
+    pub(crate) addresses: PeerAddresses,
     peers: Vec<(String, String)>,
     /// id of the cluster that this broker is configured for; empty if none is configured or known
     expected: String,
@@ -79,12 +81,24 @@ impl Formation {
         dialer: Dialer,
     ) -> Self {
         let identity = Mutex::new(identity);
-        Self { me, dialer, peers, expected, save, identity, changed: Notify::new() }
+        let addresses = PeerAddresses::default();
+        Self { me, dialer, addresses, peers, expected, save, identity, changed: Notify::new() }
     }
 
     /// Names and peer addresses of the other brokers, as configured at start.
     pub fn others(&self) -> Vec<(String, String)> {
         self.peers.iter().filter(|(name, _)| *name != self.me.name).cloned().collect()
+    }
+
+    /// Compares the configured addresses with the metadata on the disk, before any member is called.
+    pub fn compare_addresses(&self, stored: &MetadataState) {
+        self.addresses.begin(&self.me, &self.peers, stored);
+        if self.others().is_empty() && stored.brokers.len() > 1 {
+            tracing::warn!(
+                "this member has no --peers; without them, it is not rebuilt after damage, and forms \
+                 another cluster on an empty disk"
+            );
+        }
     }
 
     /// Current identity.

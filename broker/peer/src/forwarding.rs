@@ -1,6 +1,7 @@
 //! Connections for the calls that this broker forwards for its clients. They are separate from
 //! those of Raft and of the broker's own requests, so that clients cannot delay these.
 
+use crate::addresses::PeerAddresses;
 use crate::dial;
 use crate::remote::RemoteBrokers;
 use crate::unread::OpenResponses;
@@ -42,7 +43,8 @@ pub fn connector(
     dialer: Dialer,
 ) -> Connector {
     let responses = OpenResponses::default();
-    let pool = Arc::new(Pool { view, dialer, open: Mutex::default(), responses });
+    let addresses = remote.formation.addresses.clone();
+    let pool = Arc::new(Pool { view, dialer, addresses, open: Mutex::default(), responses });
     tokio::spawn(pool.clone().limit_unread(broker.clone()));
     tokio::spawn(pool.clone().follow_certificates());
     Arc::new(move |to, session| {
@@ -65,6 +67,7 @@ pub fn connector(
 struct Pool {
     view: Arc<BrokerView>,
     dialer: Dialer,
+    addresses: PeerAddresses,
     open: Mutex<Open>,
     responses: OpenResponses,
 }
@@ -82,13 +85,14 @@ impl Pool {
         let meta = self.view.metadata();
         let mut open = self.open.lock();
         let broker = meta.broker(to).ok_or_else(|| unreachable("it is not a member"))?;
-        if open.channels.get(&to).is_none_or(|(address, _)| *address != broker.peer_address) {
-            let channel = (dial::endpoint(&broker.peer_address).map_err(unreachable)?)
+        let address = self.addresses.of(broker);
+        if open.channels.get(&to).is_none_or(|(opened, _)| *opened != address) {
+            let channel = (dial::endpoint(&address).map_err(unreachable)?)
                 .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
                 .initial_stream_window_size(STREAM_WINDOW_BYTES)
                 .connect_with_connector_lazy(self.dialer.connector(Some(&broker.name)));
             open.channels.retain(|id, _| meta.broker(*id).is_some());
-            open.channels.insert(to, (broker.peer_address.clone(), channel));
+            open.channels.insert(to, (address, channel));
         }
         Ok((open.channels[&to].1.clone(), open.retired.clone()))
     }

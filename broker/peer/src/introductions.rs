@@ -3,6 +3,7 @@
 //! later. An unknown peer is accepted once a known member, or a broker at one of the configured
 //! addresses, confirms it. It can then be answered, and the metadata follows.
 
+use crate::addresses::PeerAddresses;
 use crate::dial::{Target, hello};
 use crate::formation::Formation;
 use parking_lot::Mutex;
@@ -21,6 +22,8 @@ pub struct Introductions {
     name: String,
     cluster_id: String,
     pub(crate) dialer: Dialer,
+    pub(crate) own_address: String,
+    pub(crate) addresses: PeerAddresses,
     /// names and addresses of the other brokers, as configured at start
     peers: Vec<(String, String)>,
     known: Mutex<HashMap<BrokerId, String>>,
@@ -34,6 +37,8 @@ impl Introductions {
             name: formation.me.name.clone(),
             cluster_id: formation.identity().cluster_id,
             dialer: formation.dialer.clone(),
+            own_address: formation.me.peer_address.clone(),
+            addresses: formation.addresses.clone(),
             peers: formation.others(),
             known: Mutex::new(known),
             asked: Default::default(),
@@ -74,7 +79,7 @@ impl Introductions {
         let members =
             meta.brokers.values().filter(|b| b.phase() != Phase::Lost && b.name != self.name);
         let addresses: BTreeSet<String> = members
-            .map(|b| b.peer_address.clone())
+            .map(|b| self.addresses.of(b))
             .chain(self.peers.iter().map(|(_, address)| address.clone()))
             .filter(|a| !a.is_empty())
             .collect();

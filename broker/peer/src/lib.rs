@@ -1,6 +1,7 @@
 //! Communication between brokers: cluster formation, Raft messages, and requests that one broker
 //! passes on to another.
 
+pub mod addresses;
 pub mod data_loss;
 pub mod dial;
 pub mod formation;

@@ -28,7 +28,7 @@ const CHANNELS_MAX: usize = 64;
 
 /// Connections to other brokers.
 pub struct RemoteBrokers {
-    formation: Arc<Formation>,
+    pub(crate) formation: Arc<Formation>,
     clients: Arc<Mutex<Clients>>,
 }
 
@@ -64,7 +64,8 @@ impl RemoteBrokers {
     /// Returns a client of a broker's peer port.
     fn client(&self, broker: &Broker) -> Result<PeerClient<Channel>, Error> {
         let mut all = self.clients.lock();
-        let Broker { id, name, peer_address, .. } = broker;
+        let Broker { id, name, .. } = broker;
+        let peer_address = &self.formation.addresses.of(broker);
         let key = (*id, peer_address.clone());
         if let Some(client) = all.get(&key) {
             return Ok(client.clone());

@@ -313,10 +313,12 @@ impl Peer for PeerService {
         let next = next_for_join(context.view.controller(), context.view.broker, is_passed_on);
         let meta = context.view.metadata();
         if let Some(controller) = next.or_status()? {
-            let target = meta.broker(controller).map(|b| Target::named(&b.name, &b.peer_address));
-            let target = target
+            let member = meta
+                .broker(controller)
                 .ok_or_else(|| no_controller("the metadata group has no leader; retry"))
                 .or_status()?;
+            let address = self.formation.addresses.of(member);
+            let target = Target::named(&member.name, &address);
             let peer = dial::connect(&self.formation.dialer, target).await;
             let mut peer = peer.map_err(no_controller).or_status()?;
             request.passed_on = Some(context.remote.hello_to(controller));
@@ -373,6 +375,7 @@ impl Peer for PeerService {
         let from = self.named(first.hello.clone()).or_status()?;
         // the end of an impostor's stream must not cause elections
         check_member(&context, &caller, from).await.or_status()?;
+        self.formation.addresses.announce(from, &first.peer_address, &context.view.metadata());
         let received = receive_frames(&context, &caller, from, &first, &mut frames).await;
         if !matches!(received, Ok(true)) {
             // after each stream, because a late frame of another one cancels the elections

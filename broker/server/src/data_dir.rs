@@ -367,6 +367,7 @@ fn remedy(data: &Path) -> String {
 /// Monitors the store for damage. Once other brokers can replace it, the process exits, and the
 /// next start renames the store. Until then the broker serves what can be read.
 pub async fn watch(
+    data: PathBuf,
     store: Weak<RocksStore>,
     driver: Driver,
     metrics: Arc<Metrics>,
@@ -384,6 +385,12 @@ pub async fn watch(
         metrics.store.live_bytes.set(statistics.live_bytes as i64);
         metrics.store.blob_bytes.set((store.blob_bytes() + store.payload_bytes().held) as i64);
         metrics.store.set_stalled(statistics.stalled.unwrap_or_default());
+
+        // The open files of a deleted store still take writes, which end with the process.
+        let current = database(&data).join("CURRENT");
+        if matches!(current.try_exists(), Ok(false)) {
+            store.note_damage(&format!("{} was deleted", current.display()));
+        }
         let damage = store.damage().map(str::to_owned);
         drop(store);
 

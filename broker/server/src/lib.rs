@@ -56,7 +56,7 @@ use weir_engine::runtime::driver::{self, Driver};
 use weir_engine::runtime::view::BrokerView;
 use weir_engine::{Engine, is_ready_and_led, runtime::exit};
 use weir_grpc::GrpcContext;
-use weir_peer::formation::Identity;
+use weir_peer::formation::{Formation, Identity};
 use weir_peer::introductions::Introductions;
 use weir_peer::peers::Peers;
 use weir_peer::remote::RemoteBrokers;
@@ -145,7 +145,6 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
         memtables: budget.memtables.limit() as u64,
         block_cache: budget.block_cache.limit(),
     };
-    let has_peers = peers.len() > 1;
     let data_dir::Opened { store, rebuilt } =
         data_dir::open(&config.data, config.accept_loss, memory, can_replace.clone()).await?;
     let expected = expected_cluster_id(&config);
@@ -156,8 +155,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let has_id = formation.identity().broker_id != 0;
     let origin = if has_id { IdOrigin::EarlierProcess } else { IdOrigin::ThisProcess };
     store.handle_accepted_loss(|| {
-        let broker = BrokerId(formation.identity().broker_id);
-        if has_peers { identity::mark_rolled_back(&store, broker) } else { Ok(()) }
+        identity::mark_rolled_back(&store, BrokerId(formation.identity().broker_id))
     })?;
     let for_peers = Arc::new(OnceLock::new());
     report_recovery(&store, rebuilt, &metrics);
@@ -172,9 +170,9 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
         .with_context(|| format!("cannot write to {}", config.data.display()))?;
     let weak_store = Arc::downgrade(&store);
     let introductions = Arc::new(Introductions::new(&formation, known));
-    let remote = Arc::new(RemoteBrokers::new(formation));
+    let remote = Arc::new(RemoteBrokers::new(formation.clone()));
     let (view, driver) =
-        start_core(&config, &budget, &identity, origin, store, &introductions, &metrics)?;
+        start_core(&config, &budget, &formation, origin, store, &introductions, &metrics)?;
     let settings = ports.engine_settings.clone();
     let engine =
         Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings, budget);
@@ -300,17 +298,19 @@ fn check_cluster(config: &Config, identity: &Identity) -> anyhow::Result<()> {
 fn start_core(
     config: &Config,
     budget: &Budget,
-    identity: &Identity,
+    formation: &Formation,
     origin: IdOrigin,
     store: Arc<RocksStore>,
     introductions: &Arc<Introductions>,
     metrics: &Arc<Metrics>,
 ) -> anyhow::Result<(Arc<BrokerView>, Driver)> {
+    let identity = &formation.identity();
     let broker = BrokerId(identity.broker_id);
     let cluster_id = identity.cluster_id.clone();
     let clock = Clock::new();
     let shards = open_core(config, budget, identity, origin, store.clone(), &clock)?;
     let core = &shards[FIRST_SHARD];
+    formation.compare_addresses(core.metadata());
     let driver = Driver::new(core.shards());
     let not_opened = shards.iter().flat_map(|shard| {
         shard.damaged().keys().copied().filter(|id| shard.not_opened(*id).is_some())
@@ -383,7 +383,8 @@ fn spawn_monitors(
     exit::spawn("the collector of payload files", collector);
     exit::spawn("the scrub", scrub::run(engine.clone(), store(), data.to_owned()));
     exit::spawn("the disk-space monitor", reserve.watch(driver(), store(), metrics()));
-    exit::spawn("the store monitor", data_dir::watch(store(), driver(), metrics(), can_replace));
+    let monitor = data_dir::watch(data.to_owned(), store(), driver(), metrics(), can_replace);
+    exit::spawn("the store monitor", monitor);
     let audited = metrics();
     exit::spawn("the audit log", async move { audited.audit.write_counts().await });
     let limited = metrics();

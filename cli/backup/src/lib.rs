@@ -6,10 +6,12 @@ mod cut;
 mod dead_letters;
 mod inspect;
 mod names;
+mod recall;
 mod restore;
 
 pub use backup::{BackupOptions, backup};
 pub use inspect::{Contents, Extent, inspect};
+pub use recall::Recall;
 pub use restore::{RestoreOptions, abort, restore, restore_generated};
 pub use weir_backup_file::{
     Location, LocationParser, Observer, Output, Pipe, SharedObserver, format, left_out_text,

@@ -3,6 +3,7 @@
 use super::apply::{Apply, apply_files};
 use super::common::{Listed, deletion};
 use super::declare::{self, Declare};
+use super::recall::{RecallArgs, recall};
 use super::removal;
 use super::resource::{self, Resource};
 use super::settings::HasSettings as _;
@@ -79,6 +80,8 @@ pub(crate) enum Topic {
     },
     /// Deletes the oldest records of a topic, or all of them.
     Trim(Trim),
+    /// Brings the records of a topic back from the archive to the disks.
+    Recall(RecallArgs),
     /// Prints the latest value of a key in a compacted topic.
     Get(Get),
     /// Creates or changes the topics, subscriptions and exchanges of manifest files.
@@ -184,6 +187,7 @@ pub(crate) async fn topic(
         Topic::Create(create) => declare::create_topic(client, create, output).await?,
         Topic::Alter(alter) => declare::alter_topic(client, alter, output).await?,
         Topic::Offsets { topic, at } => print_offsets(client, &topic.name, at, output).await?,
+        Topic::Recall(args) => recall(client, args, output).await?,
         Topic::Trim(extent) => trim(client, extent, output).await?,
         Topic::List(_) if output == Output::Yaml => {
             let own = cluster.metadata.topics.iter().filter(|t| !t.internal && !t.temporary);

@@ -957,9 +957,12 @@ func (x *RestorePartResponse) GetEndOffset() uint64 {
 }
 
 type SealPartitionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Restore       uint64                 `protobuf:"varint,1,opt,name=restore,proto3" json:"restore,omitempty"`
-	Of            *BackupPartition       `protobuf:"bytes,2,opt,name=of,proto3" json:"of,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Restore uint64                 `protobuf:"varint,1,opt,name=restore,proto3" json:"restore,omitempty"`
+	Of      *BackupPartition       `protobuf:"bytes,2,opt,name=of,proto3" json:"of,omitempty"`
+	// The restore copies this partition's own records before this offset. Brokers before version 0.4.0
+	// take it as 0.
+	CopiedEnd     uint64 `protobuf:"varint,3,opt,name=copied_end,json=copiedEnd,proto3" json:"copied_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1006,6 +1009,13 @@ func (x *SealPartitionRequest) GetOf() *BackupPartition {
 		return x.Of
 	}
 	return nil
+}
+
+func (x *SealPartitionRequest) GetCopiedEnd() uint64 {
+	if x != nil {
+		return x.CopiedEnd
+	}
+	return 0
 }
 
 type SealPartitionResponse struct {
@@ -1323,10 +1333,12 @@ const file_weir_v1_backup_proto_rawDesc = "" +
 	"\tpositions\x18\x06 \x03(\v2\x16.weir.v1.SavedPositionR\tpositions\"4\n" +
 	"\x13RestorePartResponse\x12\x1d\n" +
 	"\n" +
-	"end_offset\x18\x01 \x01(\x04R\tendOffset\"Z\n" +
+	"end_offset\x18\x01 \x01(\x04R\tendOffset\"y\n" +
 	"\x14SealPartitionRequest\x12\x18\n" +
 	"\arestore\x18\x01 \x01(\x04R\arestore\x12(\n" +
-	"\x02of\x18\x02 \x01(\v2\x18.weir.v1.BackupPartitionR\x02of\"\x17\n" +
+	"\x02of\x18\x02 \x01(\v2\x18.weir.v1.BackupPartitionR\x02of\x12\x1d\n" +
+	"\n" +
+	"copied_end\x18\x03 \x01(\x04R\tcopiedEnd\"\x17\n" +
 	"\x15SealPartitionResponse\"\xb7\x02\n" +
 	"\x14CommitRestoreRequest\x12\x18\n" +
 	"\arestore\x18\x01 \x01(\x04R\arestore\x12\x16\n" +

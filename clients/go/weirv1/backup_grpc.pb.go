@@ -61,7 +61,7 @@ type BackupClient interface {
 	// As Groups.ResetGroup, with the names of staged topics. The group may have members.
 	RestoreGroup(ctx context.Context, in *ResetGroupRequest, opts ...grpc.CallOption) (*ResetGroupResponse, error)
 	// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
-	// with the reason CONFLICT if it has records.
+	// with the reason CONFLICT if it has records from `copied_end` on.
 	SealPartition(ctx context.Context, in *SealPartitionRequest, opts ...grpc.CallOption) (*SealPartitionResponse, error)
 	// Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
 	// STALE if one of the names belongs to a topic that is not sealed.
@@ -226,7 +226,7 @@ type BackupServer interface {
 	// As Groups.ResetGroup, with the names of staged topics. The group may have members.
 	RestoreGroup(context.Context, *ResetGroupRequest) (*ResetGroupResponse, error)
 	// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
-	// with the reason CONFLICT if it has records.
+	// with the reason CONFLICT if it has records from `copied_end` on.
 	SealPartition(context.Context, *SealPartitionRequest) (*SealPartitionResponse, error)
 	// Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
 	// STALE if one of the names belongs to a topic that is not sealed.

@@ -7190,6 +7190,8 @@ type PartitionStatus struct {
 	ArchivedOffset uint64 `protobuf:"varint,14,opt,name=archived_offset,json=archivedOffset,proto3" json:"archived_offset,omitempty"`
 	// Size of the batches in those segments in bytes.
 	ArchivedBytes uint64 `protobuf:"varint,15,opt,name=archived_bytes,json=archivedBytes,proto3" json:"archived_bytes,omitempty"`
+	// Offset from which every replica keeps the records on its disk. Absent before version 0.4.0.
+	ColdEndOffset *uint64 `protobuf:"varint,16,opt,name=cold_end_offset,json=coldEndOffset,proto3,oneof" json:"cold_end_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7325,6 +7327,13 @@ func (x *PartitionStatus) GetArchivedOffset() uint64 {
 func (x *PartitionStatus) GetArchivedBytes() uint64 {
 	if x != nil {
 		return x.ArchivedBytes
+	}
+	return 0
+}
+
+func (x *PartitionStatus) GetColdEndOffset() uint64 {
+	if x != nil && x.ColdEndOffset != nil {
+		return *x.ColdEndOffset
 	}
 	return 0
 }
@@ -14597,7 +14606,9 @@ type PeerFrame struct {
 	Incarnation uint64 `protobuf:"varint,44,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// With the hello: a random number that all streams of the sender's process share; 0 if it has
 	// only one stream to each peer.
-	Process       uint64 `protobuf:"varint,45,opt,name=process,proto3" json:"process,omitempty"`
+	Process uint64 `protobuf:"varint,45,opt,name=process,proto3" json:"process,omitempty"`
+	// With the hello: the address of the sender's peer port. Empty before version 0.4.0.
+	PeerAddress   string `protobuf:"bytes,46,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -14770,6 +14781,13 @@ func (x *PeerFrame) GetProcess() uint64 {
 		return x.Process
 	}
 	return 0
+}
+
+func (x *PeerFrame) GetPeerAddress() string {
+	if x != nil {
+		return x.PeerAddress
+	}
+	return ""
 }
 
 // A pulse for one receiver, which says when the next one is due.
@@ -16327,7 +16345,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0ehealthy_digest\x18\x04 \x01(\x06H\x00R\rhealthyDigest\x88\x01\x01\x12!\n" +
 	"\freload_error\x18\x05 \x01(\tR\vreloadError\x12/\n" +
 	"\x13diverged_partitions\x18\x06 \x01(\rR\x12divergedPartitionsB\x11\n" +
-	"\x0f_healthy_digest\"\xbe\x04\n" +
+	"\x0f_healthy_digest\"\xff\x04\n" +
 	"\x0fPartitionStatus\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -16344,7 +16362,9 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x12unrepaired_entries\x18\f \x01(\x04R\x11unrepairedEntries\x12,\n" +
 	"\x12local_start_offset\x18\r \x01(\x04R\x10localStartOffset\x12'\n" +
 	"\x0farchived_offset\x18\x0e \x01(\x04R\x0earchivedOffset\x12%\n" +
-	"\x0earchived_bytes\x18\x0f \x01(\x04R\rarchivedBytes\"\xa0\x01\n" +
+	"\x0earchived_bytes\x18\x0f \x01(\x04R\rarchivedBytes\x12+\n" +
+	"\x0fcold_end_offset\x18\x10 \x01(\x04H\x00R\rcoldEndOffset\x88\x01\x01B\x12\n" +
+	"\x10_cold_end_offset\"\xa0\x01\n" +
 	"\rReplicaStatus\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x04R\x06broker\x12\x17\n" +
 	"\ain_sync\x18\x02 \x01(\bR\x06inSync\x12\x14\n" +
@@ -16963,7 +16983,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x05hello\x18\x02 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\"C\n" +
 	"\x0fProposeResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\xfe\x06\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xa1\a\n" +
 	"\tPeerFrame\x12(\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.PeerHelloR\x05hello\x12(\n" +
 	"\x04raft\x18\x02 \x03(\v2\x14.weir.v1.RaftMessageR\x04raft\x125\n" +
@@ -16987,7 +17007,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\vpaced_pulse\x18+ \x01(\v2\x13.weir.v1.PacedPulseR\n" +
 	"pacedPulse\x12 \n" +
 	"\vincarnation\x18, \x01(\x04R\vincarnation\x12\x18\n" +
-	"\aprocess\x18- \x01(\x04R\aprocessB\x0f\n" +
+	"\aprocess\x18- \x01(\x04R\aprocess\x12!\n" +
+	"\fpeer_address\x18. \x01(\tR\vpeerAddressB\x0f\n" +
 	"\r_leaders_hash\"\xd5\x01\n" +
 	"\n" +
 	"PacedPulse\x12*\n" +
@@ -17855,6 +17876,7 @@ func file_weir_v1_weir_proto_init() {
 	}
 	file_weir_v1_weir_proto_msgTypes[85].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[87].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[88].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[90].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[91].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[99].OneofWrappers = []any{}

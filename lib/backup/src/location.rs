@@ -1,5 +1,6 @@
 //! Where a backup is: a file, an object in a bucket, or a standard stream.
 
+use crate::Pipe;
 use crate::format::{Catalog, Reader, Sink};
 use anyhow::Context as _;
 use clap::builder::{StringValueParser, TypedValueParser, ValueParserFactory};
@@ -191,6 +192,13 @@ enum Target {
     Stream(Arc<File>),
     File { file: Arc<File>, temporary: tempfile::TempPath, path: PathBuf },
     Object(Upload),
+    Restore(Pipe),
+}
+
+impl From<Pipe> for Output {
+    fn from(pipe: Pipe) -> Self {
+        Self(Target::Restore(pipe))
+    }
 }
 
 impl Sink for Output {
@@ -201,6 +209,7 @@ impl Sink for Output {
                 spawn_blocking(move || (&*file).write_all(&bytes)).await?
             }
             Target::Object(upload) => upload.append(bytes.into()).await,
+            Target::Restore(pipe) => pipe.append(bytes).await,
         }
     }
 }
@@ -219,7 +228,7 @@ impl Output {
             Target::Stream(file) if file.metadata()?.is_file() => {
                 spawn_blocking(move || file.sync_all()).await?
             }
-            Target::Stream(_) => Ok(()),
+            Target::Stream(_) | Target::Restore(_) => Ok(()),
             Target::File { file, temporary, path } => {
                 let persist = move || {
                     file.sync_all()?;

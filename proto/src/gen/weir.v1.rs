@@ -1459,6 +1459,9 @@ pub struct PartitionStatus {
     /// Size of the batches in those segments in bytes.
     #[prost(uint64, tag = "15")]
     pub archived_bytes: u64,
+    /// Offset from which every replica keeps the records on its disk. Absent before version 0.4.0.
+    #[prost(uint64, optional, tag = "16")]
+    pub cold_end_offset: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaStatus {
@@ -2962,6 +2965,9 @@ pub struct PeerFrame {
     /// only one stream to each peer.
     #[prost(uint64, tag = "45")]
     pub process: u64,
+    /// With the hello: the address of the sender's peer port. Empty before version 0.4.0.
+    #[prost(string, tag = "46")]
+    pub peer_address: ::prost::alloc::string::String,
 }
 /// A pulse for one receiver, which says when the next one is due.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -14717,6 +14723,10 @@ pub struct SealPartitionRequest {
     pub restore: u64,
     #[prost(message, optional, tag = "2")]
     pub of: ::core::option::Option<BackupPartition>,
+    /// The restore copies this partition's own records before this offset. Brokers before version 0.4.0
+    /// take it as 0.
+    #[prost(uint64, tag = "3")]
+    pub copied_end: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SealPartitionResponse {}
@@ -15046,7 +15056,7 @@ pub mod backup_client {
             self.inner.unary(req, path, codec).await
         }
         /// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
-        /// with the reason CONFLICT if it has records.
+        /// with the reason CONFLICT if it has records from `copied_end` on.
         pub async fn seal_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::SealPartitionRequest>,
@@ -15222,7 +15232,7 @@ pub mod backup_server {
             tonic::Status,
         >;
         /// Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
-        /// with the reason CONFLICT if it has records.
+        /// with the reason CONFLICT if it has records from `copied_end` on.
         async fn seal_partition(
             &self,
             request: tonic::Request<super::SealPartitionRequest>,

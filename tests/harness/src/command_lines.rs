@@ -23,6 +23,7 @@ pub const COMMANDS: &[&[&str]] = &[
     &["topic", "create", "jobs"],
     &["topic", "alter", "jobs", "--retention-time", "1d"],
     &["topic", "offsets", "jobs"],
+    &["topic", "recall", "jobs", "--yes"],
     &["topic", "trim", "jobs", "--before", "latest", "--yes"],
     &["subscription", "create", "work", "--topic", "jobs"],
     &["subscription", "alter", "work", "--mode", "shared"],

@@ -66,7 +66,8 @@ impl Planner {
             return Vec::new();
         }
 
-        let mut commands = Vec::from_iter(voters::plan(situation.meta, situation.outages));
+        let change = voters::plan(situation.meta, situation.outages, situation.overdue);
+        let mut commands = Vec::from_iter(change);
         // The free slots are known only once all groups that move are.
         if self.unchecked_from.is_some() {
             return commands;

@@ -55,7 +55,8 @@ enum Judgement {
 /// One answer with a newer incarnation is decisive. Otherwise, all members must have answered, or a
 /// majority of members that take part, or after a while (`waited`) any majority. The wait matters
 /// if a whole cluster starts: then each member may be the only one that knows the newest
-/// incarnation.
+/// incarnation. A cluster may serve with half of its members, so after a while the running ones of
+/// the metadata's `voters` are enough, too, if they have a majority with `me`.
 ///
 /// In a large cluster, most members know only the starts of `me`. Its witnesses must then have
 /// answered as well, or after a while one of them. The loss of a zone may leave no majority of them.
@@ -64,6 +65,7 @@ fn judge(
     own: Incarnation,
     version: u64,
     members: &[BrokerId],
+    voters: &[BrokerId],
     answers: &BTreeMap<BrokerId, IncarnationAnswer>,
     waited: bool,
 ) -> Judgement {
@@ -94,6 +96,12 @@ fn judge(
     let all = from(|_| true);
     let running = from(|a| a.takes_part);
     if all == others.len() || running >= majority || waited && all >= majority {
+        return Judgement::Newest;
+    }
+
+    let runs = |b: &BrokerId| others.contains(b) && answers.get(b).is_some_and(|a| a.takes_part);
+    let can_vote = voters.iter().filter(|b| **b == me || runs(b)).count();
+    if waited && running > 0 && 2 * can_vote > voters.len() {
         return Judgement::Newest;
     }
     Judgement::Wait
@@ -256,7 +264,10 @@ impl Guard {
 
         let waited = tick >= WAIT_TICKS;
         let members: Vec<BrokerId> = members(meta).collect();
-        match judge(self.me, self.own, meta.version, &members, &self.answers, waited) {
+        let replicas = meta.assignment(METADATA_GROUP).into_iter().flat_map(|at| &at.replicas);
+        let voters =
+            Vec::from_iter(replicas.filter(|at| !at.learner).map(|at| BrokerId(at.broker)));
+        match judge(self.me, self.own, meta.version, &members, &voters, &self.answers, waited) {
             Judgement::Wait => return,
             Judgement::WaitForWitnesses(witnesses) => {
                 if tick >= ALARM_TICKS && !std::mem::replace(&mut self.has_alarmed, true) {
@@ -453,7 +464,7 @@ impl Guard {
 
 /// Members of the cluster, which can answer queries. A drained broker that has left the metadata group
 /// is none: it may be gone for good, although this disk lacks the commit of its removal.
-pub(super) fn members(meta: &MetadataState) -> impl Iterator<Item = BrokerId> {
+pub(crate) fn members(meta: &MetadataState) -> impl Iterator<Item = BrokerId> {
     let group = meta.assignment(METADATA_GROUP);
     let has_left = move |id: BrokerId| {
         group.is_some_and(|group| group.replica_on(id).is_none() && !group.is_leaving(id))
@@ -482,7 +493,7 @@ mod tests {
     ) -> Judgement {
         let members: Vec<BrokerId> = (1..=members).map(BrokerId).collect();
         let answers = answers.iter().map(|(b, a)| (BrokerId(*b), a.clone())).collect();
-        judge(ME, Incarnation(own), 7, &members, &answers, waited)
+        judge(ME, Incarnation(own), 7, &members, &members, &answers, waited)
     }
 
     #[test]
@@ -517,6 +528,21 @@ mod tests {
             Judgement::Wait,
             "no members"
         );
+    }
+
+    #[test]
+    fn half_of_the_members_are_enough_only_if_they_run_and_are_a_majority_of_the_voters() {
+        let members = [1, 2, 3, 4].map(BrokerId);
+        let is_accepted = |from: u64, takes_part, waited| {
+            let answers = [(BrokerId(from), answer(5, takes_part))].into();
+            let judged = judge(ME, Incarnation(5), 7, &members, &members[..3], &answers, waited);
+            judged == Judgement::Newest
+        };
+
+        assert!(is_accepted(2, true, true));
+        assert!(!is_accepted(2, true, false));
+        assert!(!is_accepted(2, false, true), "it may have missed the newest data, too");
+        assert!(!is_accepted(4, true, true), "it is no voter");
     }
 
     #[test]

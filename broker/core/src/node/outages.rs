@@ -37,7 +37,9 @@ impl Node {
         for id in self.meta.brokers.keys().map(|id| BrokerId(*id)) {
             let since = *self.known_since.entry(id).or_insert(self.ticks);
             let silence = self.liveness.silence(id, self.ticks).min(self.ticks - since);
-            let outage = if id == self.broker || silence < self.limits.gone_ticks {
+            let outage = if id != self.broker && self.guard.rolled_back().contains(&id) {
+                Some(Outage::Absent) // it only asks about its volume
+            } else if id == self.broker || silence < self.limits.gone_ticks {
                 let damaged = self.has_damaged_store(id).then_some(Outage::StoreDamaged);
                 self.disk.is_low_at(id).then_some(Outage::DiskFull).or(damaged)
             } else if silence < self.limits.absent_ticks {

@@ -30,8 +30,9 @@ fn is_held(meta: &Metadata, group: RaftGroupId, seal: u64) -> bool {
 }
 
 impl Node {
-    /// Makes a partition refuse publishes until `holder` has ended. For a restore, it must be empty.
-    pub fn seal(&mut self, ticket: Ticket, id: RaftGroupId, holder: u64) {
+    /// Makes a partition refuse publishes until `holder` has ended. For a restore, it must have no
+    /// record from `copied_end` on.
+    pub fn seal(&mut self, ticket: Ticket, id: RaftGroupId, holder: u64, copied_end: u64) {
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
         let level = self.meta.feature_level();
         let is_closing = closing_attempt(&self.meta, id) == Some(holder);
@@ -41,7 +42,7 @@ impl Node {
             } else if is_closing {
                 group.set_seal(ticket, holder, log_ms)
             } else {
-                group.seal(ticket, holder.max(1), log_ms)
+                group.seal(ticket, holder.max(1), copied_end, log_ms)
             }
         });
     }
@@ -55,7 +56,8 @@ impl Node {
         }
 
         let log_ms = self.clocks.stamp_ms(self.now.log_ms);
-        if self.groups.get_mut(&id).is_some_and(|g| g.seal(Ticket::NO_REPLY, 0, log_ms).is_ok()) {
+        let lift = |group: &mut Replica| group.set_seal(Ticket::NO_REPLY, 0, log_ms).is_ok();
+        if self.groups.get_mut(&id).is_some_and(lift) {
             self.dirty.insert(id);
         }
     }

@@ -27,6 +27,8 @@ pub struct GroupStatus {
     pub start_offset: u64,
     /// Offset of the first record that is kept on the leader's disk.
     pub local_start_offset: u64,
+    /// Offset from which every replica keeps the records on its disk.
+    pub cold_end_offset: u64,
     /// Offset after the last record in a segment of the archive; 0 without segments.
     pub archived_offset: u64,
     /// Bytes of the batches in those segments.
@@ -319,11 +321,13 @@ fn observe(group: &Replica, meta: &Metadata) -> GroupStatus {
 
     let oldest_stored = group.log().checkpoints().front().map_or(0, |c| c.next_offset);
     let segments = group.machine().partition().map_or(&[][..], |state| state.segments.segments());
+    let cold_offset = group.machine().partition().map_or(0, |state| state.segments.cold_offset());
     GroupStatus {
         group: group.id(),
         term: group.term(),
         start_offset: tail.start_offset(),
         local_start_offset: tail.start_offset().max(oldest_stored),
+        cold_end_offset: tail.start_offset().max(cold_offset),
         archived_offset: segments.last().map_or(0, |segment| segment.extent.end),
         archived_bytes: segments.iter().map(|segment| segment.extent.bytes).sum(),
         high_watermark: tail.high_watermark(),

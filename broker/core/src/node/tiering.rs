@@ -290,9 +290,13 @@ impl Node {
             let is_whole = removed.max(group.log().tail().local_start()) <= state.cut.offset;
             Some((group.id(), state.segments.archive(), is_whole))
         };
+        // A recovered log that is not seeded yet is all in the archive.
+        let archive = self.meta.archive().map_or(0, |claim| claim.archive);
+        let unseeded = self.seeds().into_iter().map(|seed| (seed.group, archive, false));
         self.groups
             .values()
             .filter_map(describe)
+            .chain(unseeded)
             .filter(|(_, archive, _)| *archive != except)
             .collect()
     }

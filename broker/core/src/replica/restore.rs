@@ -84,15 +84,16 @@ impl Replica {
         Ok(())
     }
 
-    /// Proposes to refuse all publishes for the sake of a restore, or to accept them again if
-    /// `restore` is 0. Only a partition without records, committed or not, can be sealed.
+    /// Proposes to refuse all publishes for the sake of a restore. The partition must have no record,
+    /// committed or not, beside those before `copied_end`.
     pub(crate) fn seal(
         &mut self,
         ticket: Ticket,
         restore: u64,
+        copied_end: u64,
         now_ms: u64,
     ) -> Result<(), Refusal> {
-        if restore != 0 && self.proposed_end()? > self.machine().start_offset() {
+        if self.proposed_end()? > self.machine().start_offset().max(copied_end) {
             // A new leader may not have applied the start of its log.
             return Err(if self.serves() { Refusal::HasRecords } else { Refusal::NotLeader });
         }
@@ -100,7 +101,7 @@ impl Replica {
     }
 
     /// As [`Self::seal`], whatever the partition holds. `holder` is the id of a restore, or of an
-    /// attempt to delete a queue.
+    /// attempt to delete a queue, or 0 to accept publishes again.
     pub(crate) fn set_seal(
         &mut self,
         ticket: Ticket,

@@ -18,7 +18,8 @@ pub(crate) fn why_not_ready(view: &BrokerView) -> Option<String> {
         Startup::Asking => {
             return Some(
                 "waiting for a majority of the brokers to confirm that this volume is the newest \
-                 (in a large cluster, also for one that shares a partition with this broker)"
+                 (in a large cluster, also for one that shares a partition with this broker); if \
+                 half of the brokers are gone for good, see Accepting a loss in the manual"
                     .to_owned(),
             );
         }

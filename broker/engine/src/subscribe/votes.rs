@@ -110,7 +110,7 @@ impl Subscriptions {
             return Ok(());
         }
 
-        self.engine.driver.seal(group, closing.attempt).await.or(Err(Obstacle::Undecided))?;
+        self.engine.driver.seal(group, closing.attempt, 0).await.or(Err(Obstacle::Undecided))?;
         self.inspect(found, closing.conditions, group).await
     }
 

@@ -184,9 +184,9 @@ impl Backup for GrpcContext {
         request: Request<v1::SealPartitionRequest>,
     ) -> RpcResult<v1::SealPartitionResponse> {
         let session = self.administrator(&request)?;
-        let v1::SealPartitionRequest { restore, of } = request.into_inner();
+        let v1::SealPartitionRequest { restore, of, copied_end } = request.into_inner();
         let of = partition(&session, of).or_status()?;
-        self.broker.seal_partition(&session, restore, &of).await.or_status()?;
+        self.broker.seal_partition(&session, restore, &of, copied_end).await.or_status()?;
         Ok(Response::new(v1::SealPartitionResponse {}))
     }
 

@@ -229,6 +229,7 @@ async fn describe_page(
             slowed_percent: status.slowed_percent,
             unrepaired_entries: status.unrepaired_entries,
             local_start_offset: status.local_start_offset,
+            cold_end_offset: Some(status.cold_end_offset),
             archived_offset: status.archived_offset,
             archived_bytes: status.archived_bytes,
         };

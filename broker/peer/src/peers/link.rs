@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use weir_core::ids::BrokerId;
+use weir_core::machine::metadata::state::Broker;
 use weir_engine::error::ErrorKind;
 use weir_engine::runtime::view::BrokerView;
 use weir_proto::v1;
@@ -46,11 +47,7 @@ impl Link {
         loop {
             let meta = self.view.metadata();
             let member = meta.broker(self.to);
-            // alternates with the address in the metadata; the broker proves that it is the right
-            // one
-            let configured = member.filter(|_| failed % 2 == 1);
-            let configured = configured.and_then(|b| self.introductions.configured(&b.name));
-            let named = configured.or_else(|| member.map(|b| b.peer_address.clone()));
+            let named = member.map(|member| self.address_of(member, failed));
             if named.is_none() && self.to.0 <= meta.last_id {
                 return; // the peer was removed
             }
@@ -89,6 +86,15 @@ impl Link {
             // queued messages are outdated: Raft sends again
             frames.clear();
         }
+    }
+
+    /// The known addresses take turns, and the broker proves that it is the right one.
+    fn address_of(&self, member: &Broker, failed: usize) -> String {
+        let Introductions { addresses, .. } = &*self.introductions;
+        let mut known = vec![addresses.of(member)];
+        known.extend(self.introductions.configured(&member.name));
+        known.extend(addresses.announced(self.to));
+        known.swap_remove(failed % known.len())
     }
 
     /// Sends frames until the queue is closed. When the certificates change, the stream moves to a
@@ -143,7 +149,10 @@ impl Link {
         // sent first: otherwise acknowledgements over this stream could be missed later
         let mut announced = self.view.incarnation.load(Ordering::Acquire);
         let hello = Some(v1::PeerHello { incarnation: announced, ..self.hello.clone() });
-        sender.send(v1::PeerFrame { hello, process: self.process, ..Default::default() }).await?;
+        let peer_address = self.introductions.own_address.clone();
+        let first =
+            v1::PeerFrame { hello, process: self.process, peer_address, ..Default::default() };
+        sender.send(first).await?;
         let body = pieces::body(ReceiverStream::new(receiver));
         let mut call = std::pin::pin!(pieces::exchange(channel, body));
         loop {

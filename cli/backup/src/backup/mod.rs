@@ -52,7 +52,7 @@ pub async fn backup(
         .await
 }
 
-fn write<'a>(
+pub(crate) fn write<'a>(
     client: &'a Client,
     to: &'a Location,
     output: &'a mut Output,
@@ -247,9 +247,16 @@ async fn expected_bytes(client: &Client, sources: &[Source]) -> Result<u64, Erro
         let from = log.start_offset.max(*starts.get(&(&log.topic, log.partition))?);
         let new = u128::from(log.high_watermark.saturating_sub(from));
         let all = u128::from(log.high_watermark.saturating_sub(log.start_offset));
-        Some((u128::from(log.log_bytes) * new).checked_div(all)? as u64)
+        Some((u128::from(retained_bytes(log)) * new).checked_div(all)? as u64)
     };
     Ok(client.describe(&[]).await?.iter().filter_map(new_bytes).sum())
+}
+
+/// Estimates the size of a log, with the records that are only in the archive.
+pub(crate) fn retained_bytes(log: &v1::PartitionStatus) -> u64 {
+    let from_start = |offset: u64| u128::from(offset.saturating_sub(log.start_offset));
+    let cold = u128::from(log.archived_bytes) * from_start(log.local_start_offset);
+    log.log_bytes + cold.checked_div(from_start(log.archived_offset)).unwrap_or(0) as u64
 }
 
 /// The topics with the scheduled messages of a topic. A topic from before 0.1.0 may have two.

@@ -17,7 +17,7 @@ pub use generated::restore_generated;
 
 use crate::calls::{self, has_reason, service};
 use crate::format::{Catalog, LogId, Reader, Subscription};
-use crate::{SharedObserver, Summary};
+use crate::{Recall, SharedObserver, Summary};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use futures::future::BoxFuture;
 use parts::{Outcome, Part};
@@ -53,6 +53,8 @@ pub struct RestoreOptions {
     pub replicas: Option<u32>,
     /// Restores only what follows the commit: memory topics, exchanges and bindings.
     pub only_finishes: bool,
+    /// The topic that the backup is being taken of, and that it replaces. Nothing else is created.
+    pub recall: Option<Recall>,
 }
 
 /// Restores a full backup and its increments, in their order, unless `stop` ends first.
@@ -112,6 +114,7 @@ fn restore_from<'a>(
         );
         check_features(&catalog, client.cluster().metadata.feature_level)?;
         let rest = rest::split_off(&mut catalog);
+        let rest = if options.recall.is_some() { Catalog::default() } else { rest };
         paused.apply(&mut catalog);
         if options.only_finishes {
             return finish(client, (rest, paused), Summary::default(), &observer, stop).await;
@@ -155,6 +158,7 @@ fn restore_from<'a>(
             staged: HashMap::new(),
             staged_ids: HashMap::new(),
             sealed: BTreeSet::new(),
+            recall: options.recall.as_ref(),
         };
         let written = tokio::select! {
             written = restore.write(plan, options, &observer) => written,
@@ -219,8 +223,9 @@ struct Restore<'a> {
     staged: HashMap<u64, Staged>,
     /// their ids in the cluster, by their names
     staged_ids: HashMap<String, u64>,
-    /// Raft groups of the empty topics that are replaced
+    /// Raft groups of the topics that are replaced
     sealed: BTreeSet<u64>,
+    recall: Option<&'a Recall>,
 }
 
 impl Restore<'_> {
@@ -230,13 +235,18 @@ impl Restore<'_> {
         options: &RestoreOptions,
         observer: &SharedObserver,
     ) -> anyhow::Result<Outcome> {
-        seal::seal(self.client, self.id, &self.catalog, &mut self.sealed).await?;
+        self.seal().await?;
         self.check_readers().await?;
         let policies = policies::missing(self.client, &self.catalog, observer).await?;
         if let Some(warning) = seal::half_messages(self.client, &self.catalog).await {
             observer.note(warning);
         }
         self.stage(options.replicas).await?;
+        if let Some(recall) = self.recall {
+            for staged in self.staged.values() {
+                recall.check_room(self.client, &staged.topic).await?;
+            }
+        }
         let (sender, parts) = mpsc::channel(1);
         let read = on_thread(move |runtime| parts::read(plan, runtime, sender));
         let (outcome, ()) = tokio::try_join!(read, self.send(parts, observer))?;
@@ -253,7 +263,16 @@ impl Restore<'_> {
         }
         self.write_groups(&outcome).await?;
         policies::create(self.client, &policies).await?;
+        if let Some(recall) = self.recall {
+            recall.check_copy(self.client, &outcome.offsets).await?;
+            // They exist, unless a person has deleted one meanwhile.
+            self.catalog.subscriptions.clear();
+        }
         Ok(outcome)
+    }
+
+    async fn seal(&mut self) -> anyhow::Result<()> {
+        seal::seal(self.client, self.id, &self.catalog, self.recall, &mut self.sealed).await
     }
 
     /// Refuses subscriptions and groups at once that would otherwise fail the restore at its end.
@@ -445,7 +464,7 @@ impl Restore<'_> {
         };
         let mut attempts = 0;
         let version = loop {
-            seal::seal(self.client, self.id, &self.catalog, &mut self.sealed).await?;
+            self.seal().await?;
             request.sealed = self.sealed.iter().copied().collect();
             attempts += 1;
             let committed = calls::anywhere(self.client, |channel| {

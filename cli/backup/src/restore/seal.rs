@@ -1,9 +1,10 @@
-//! Seals the empty topics that a restore replaces, so that they stay empty until its commit.
+//! Seals the topics that a restore replaces, so that they get no record until its commit.
 
 use crate::calls::{self, has_reason, service};
 use crate::format::Catalog;
+use crate::recall::{Recall, conflict};
 use std::collections::{BTreeSet, HashSet};
-use weir_client::{Client, Error};
+use weir_client::Client;
 use weir_proto::v1;
 
 /// Seals the partitions of all topics with the names of the backup, and adds their Raft groups.
@@ -11,6 +12,7 @@ pub(super) async fn seal(
     client: &Client,
     restore: u64,
     catalog: &Catalog,
+    recall: Option<&Recall>,
     sealed: &mut BTreeSet<u64>,
 ) -> anyhow::Result<()> {
     let cluster = client.connect(calls::WITHIN).await?;
@@ -31,16 +33,21 @@ pub(super) async fn seal(
     }
     let seal = |(name, group, of): (String, u64, v1::BackupPartition)| {
         let client = client.clone();
+        let is_recall = recall.is_some();
+        let copied_end = recall.and_then(|recall| recall.end_of(group)).unwrap_or(0);
         async move {
-            let request = v1::SealPartitionRequest { restore, of: Some(of.clone()) };
+            let request = v1::SealPartitionRequest { restore, of: Some(of.clone()), copied_end };
             let sealed = calls::at_leader(&client, &of, |channel| {
                 let request = request.clone();
                 async move { service(channel).seal_partition(request).await }
             });
             match sealed.await {
                 Ok(_) => Ok(group),
-                Err(error) if has_reason(&error, "CONFLICT") => Err(has_records(&name, &of).into()),
-                Err(error) => Err(anyhow::Error::from(error)),
+                Err(error) if !has_reason(&error, "CONFLICT") => Err(error.into()),
+                Err(_) if is_recall => Err(conflict(format!(
+                    "topic {name} has received records meanwhile; stop its publishers, and repeat the command"
+                ))),
+                Err(_) => Err(has_records(&name, &of)),
             }
         }
     };
@@ -59,11 +66,10 @@ pub(super) async fn half_messages(client: &Client, catalog: &Catalog) -> Option<
     weir_admin::half_messages::warning(client, &replaced).await
 }
 
-fn has_records(topic: &str, found: &v1::BackupPartition) -> Error {
+fn has_records(topic: &str, found: &v1::BackupPartition) -> anyhow::Error {
     let what = if found.topic == topic { "records" } else { "scheduled messages" };
-    let message = format!(
+    conflict(format!(
         "topic {topic} has {what}, and a restore replaces none; delete the topic, \
          select others with --topic, or restore it under another name with --as"
-    );
-    Error::Refused { code: tonic::Code::FailedPrecondition, reason: "CONFLICT".to_owned(), message }
+    ))
 }

@@ -156,12 +156,14 @@ class RestorePartResponse(_message.Message):
     def __init__(self, end_offset: _Optional[int] = ...) -> None: ...
 
 class SealPartitionRequest(_message.Message):
-    __slots__ = ("restore", "of")
+    __slots__ = ("restore", "of", "copied_end")
     RESTORE_FIELD_NUMBER: _ClassVar[int]
     OF_FIELD_NUMBER: _ClassVar[int]
+    COPIED_END_FIELD_NUMBER: _ClassVar[int]
     restore: int
     of: BackupPartition
-    def __init__(self, restore: _Optional[int] = ..., of: _Optional[_Union[BackupPartition, _Mapping]] = ...) -> None: ...
+    copied_end: int
+    def __init__(self, restore: _Optional[int] = ..., of: _Optional[_Union[BackupPartition, _Mapping]] = ..., copied_end: _Optional[int] = ...) -> None: ...
 
 class SealPartitionResponse(_message.Message):
     __slots__ = ()

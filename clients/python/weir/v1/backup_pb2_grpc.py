@@ -165,7 +165,7 @@ class BackupServicer(object):
 
     def SealPartition(self, request, context):
         """Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
-        with the reason CONFLICT if it has records.
+        with the reason CONFLICT if it has records from `copied_end` on.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -57,7 +57,7 @@ class BackupStub:
     """As Groups.ResetGroup, with the names of staged topics. The group may have members."""
     SealPartition: _grpc.UnaryUnaryMultiCallable[_backup_pb2.SealPartitionRequest, _backup_pb2.SealPartitionResponse]
     """Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
-    with the reason CONFLICT if it has records.
+    with the reason CONFLICT if it has records from `copied_end` on.
     """
     CommitRestore: _grpc.UnaryUnaryMultiCallable[_backup_pb2.CommitRestoreRequest, _weir_pb2.ApplyResponse]
     """Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
@@ -96,7 +96,7 @@ class BackupAsyncStub(BackupStub):
     """As Groups.ResetGroup, with the names of staged topics. The group may have members."""
     SealPartition: _aio.UnaryUnaryMultiCallable[_backup_pb2.SealPartitionRequest, _backup_pb2.SealPartitionResponse]  # type: ignore[assignment]
     """Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
-    with the reason CONFLICT if it has records.
+    with the reason CONFLICT if it has records from `copied_end` on.
     """
     CommitRestore: _aio.UnaryUnaryMultiCallable[_backup_pb2.CommitRestoreRequest, _weir_pb2.ApplyResponse]  # type: ignore[assignment]
     """Gives staged topics their names and creates subscriptions, all or none. Fails with the reason
@@ -186,7 +186,7 @@ class BackupServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_backup_pb2.SealPartitionResponse, _abc.Awaitable[_backup_pb2.SealPartitionResponse]]:
         """Makes a partition that the restore replaces refuse publishes until the restore has ended. Fails
-        with the reason CONFLICT if it has records.
+        with the reason CONFLICT if it has records from `copied_end` on.
         """
 
     @_abc_1.abstractmethod

@@ -1173,7 +1173,7 @@ class DescribeResponse(_message.Message):
     def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ..., reload_error: _Optional[str] = ..., diverged_partitions: _Optional[int] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
-    __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back", "unrepaired_entries", "local_start_offset", "archived_offset", "archived_bytes")
+    __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back", "unrepaired_entries", "local_start_offset", "archived_offset", "archived_bytes", "cold_end_offset")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
@@ -1189,6 +1189,7 @@ class PartitionStatus(_message.Message):
     LOCAL_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     ARCHIVED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     ARCHIVED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    COLD_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     group: int
@@ -1204,7 +1205,8 @@ class PartitionStatus(_message.Message):
     local_start_offset: int
     archived_offset: int
     archived_bytes: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., group: _Optional[int] = ..., term: _Optional[int] = ..., start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[SubscriptionStatus, _Mapping]]] = ..., slowed_percent: _Optional[int] = ..., held_back: _Optional[int] = ..., unrepaired_entries: _Optional[int] = ..., local_start_offset: _Optional[int] = ..., archived_offset: _Optional[int] = ..., archived_bytes: _Optional[int] = ...) -> None: ...
+    cold_end_offset: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., group: _Optional[int] = ..., term: _Optional[int] = ..., start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., replicas: _Optional[_Iterable[_Union[ReplicaStatus, _Mapping]]] = ..., subscriptions: _Optional[_Iterable[_Union[SubscriptionStatus, _Mapping]]] = ..., slowed_percent: _Optional[int] = ..., held_back: _Optional[int] = ..., unrepaired_entries: _Optional[int] = ..., local_start_offset: _Optional[int] = ..., archived_offset: _Optional[int] = ..., archived_bytes: _Optional[int] = ..., cold_end_offset: _Optional[int] = ...) -> None: ...
 
 class ReplicaStatus(_message.Message):
     __slots__ = ("broker", "in_sync", "voter", "entries_behind", "bytes_behind")
@@ -2423,7 +2425,7 @@ class ProposeResponse(_message.Message):
     def __init__(self, number: _Optional[int] = ..., version: _Optional[int] = ...) -> None: ...
 
 class PeerFrame(_message.Message):
-    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned", "channels", "repairs", "reports", "leaders_hash", "leader_query", "leader_list", "paced_pulse", "incarnation", "process")
+    __slots__ = ("hello", "raft", "leaders", "disk", "asleep", "pulse", "incarnation_query", "incarnation_answer", "damaged", "continued", "cleaned", "channels", "repairs", "reports", "leaders_hash", "leader_query", "leader_list", "paced_pulse", "incarnation", "process", "peer_address")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     RAFT_FIELD_NUMBER: _ClassVar[int]
     LEADERS_FIELD_NUMBER: _ClassVar[int]
@@ -2444,6 +2446,7 @@ class PeerFrame(_message.Message):
     PACED_PULSE_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
     PROCESS_FIELD_NUMBER: _ClassVar[int]
+    PEER_ADDRESS_FIELD_NUMBER: _ClassVar[int]
     hello: PeerHello
     raft: _containers.RepeatedCompositeFieldContainer[RaftMessage]
     leaders: _containers.RepeatedCompositeFieldContainer[LeaderAnnouncement]
@@ -2464,7 +2467,8 @@ class PeerFrame(_message.Message):
     paced_pulse: PacedPulse
     incarnation: int
     process: int
-    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ..., channels: _Optional[_Iterable[bytes]] = ..., repairs: _Optional[_Iterable[bytes]] = ..., reports: _Optional[_Iterable[bytes]] = ..., leaders_hash: _Optional[int] = ..., leader_query: bool = ..., leader_list: _Optional[_Union[LeaderList, _Mapping]] = ..., paced_pulse: _Optional[_Union[PacedPulse, _Mapping]] = ..., incarnation: _Optional[int] = ..., process: _Optional[int] = ...) -> None: ...
+    peer_address: str
+    def __init__(self, hello: _Optional[_Union[PeerHello, _Mapping]] = ..., raft: _Optional[_Iterable[_Union[RaftMessage, _Mapping]]] = ..., leaders: _Optional[_Iterable[_Union[LeaderAnnouncement, _Mapping]]] = ..., disk: _Optional[_Union[DiskState, str]] = ..., asleep: _Optional[_Iterable[_Union[Asleep, _Mapping]]] = ..., pulse: _Optional[_Union[BrokerPulse, _Mapping]] = ..., incarnation_query: _Optional[_Union[IncarnationQuery, _Mapping]] = ..., incarnation_answer: _Optional[_Union[IncarnationAnswer, _Mapping]] = ..., damaged: _Optional[_Iterable[_Union[DamagedReplica, _Mapping]]] = ..., continued: bool = ..., cleaned: _Optional[_Iterable[_Union[CleanedReplica, _Mapping]]] = ..., channels: _Optional[_Iterable[bytes]] = ..., repairs: _Optional[_Iterable[bytes]] = ..., reports: _Optional[_Iterable[bytes]] = ..., leaders_hash: _Optional[int] = ..., leader_query: bool = ..., leader_list: _Optional[_Union[LeaderList, _Mapping]] = ..., paced_pulse: _Optional[_Union[PacedPulse, _Mapping]] = ..., incarnation: _Optional[int] = ..., process: _Optional[int] = ..., peer_address: _Optional[str] = ...) -> None: ...
 
 class PacedPulse(_message.Message):
     __slots__ = ("pulse", "leaders_hash", "is_disk_full", "pause_ticks", "wants_reply")

@@ -40,8 +40,8 @@ fn a_sealed_partition_accepts_no_record_until_its_restore_has_ended() {
     let refused = |refusal| vec![(Ticket(2), Reply::Refused(refusal))];
     let earlier = restore_step(&mut node, RestoreStep::Begin(()));
     let restore = restore_step(&mut node, RestoreStep::Begin(()));
-    node.seal(Ticket::NO_REPLY, partition, restore);
-    node.seal(Ticket::NO_REPLY, partition, earlier); // a delayed request
+    node.seal(Ticket::NO_REPLY, partition, restore, 0);
+    node.seal(Ticket::NO_REPLY, partition, earlier, 0); // a delayed request
     node.settle();
     node.checkpoint_all();
     node.settle();
@@ -54,8 +54,18 @@ fn a_sealed_partition_accepts_no_record_until_its_restore_has_ended() {
     node.pass_time(3_001, 1_000);
     let restore = restore_step(&mut node, RestoreStep::Begin(()));
     node.produce(3, 1, b"not committed yet");
-    node.seal(Ticket(2), partition, restore);
+    node.seal(Ticket(2), partition, restore, 0);
     let replies = node.settle();
     assert!(replies.contains(&refused(Refusal::HasRecords)[0]), "{replies:?}");
     assert_eq!(node.replica().log().tail().high_watermark(), 1);
+
+    node.produce(4, 1, b"later than the copy");
+    node.seal(Ticket(2), partition, restore, 1);
+    let replies = node.settle();
+    assert!(replies.contains(&refused(Refusal::HasRecords)[0]), "{replies:?}");
+
+    node.seal(Ticket::NO_REPLY, partition, restore, 2);
+    node.settle();
+    node.produce(2, 1, b"refused");
+    assert_eq!(node.settle(), refused(Refusal::Sealed));
 }

@@ -142,6 +142,19 @@ fn a_joiner_without_metadata_asks_the_members_that_an_answer_names() {
     assert_eq!(node.startup(), Startup::Asking);
 }
 
+#[test]
+fn a_cluster_that_serves_with_half_of_its_brokers_survives_a_restart() {
+    let mut world = World::new(1, 6, 3);
+    world.run(5_000, Faults::None);
+    (4..=6).for_each(|id| world.stop(BrokerId(id), u64::MAX));
+    world.run(5_000, Faults::None);
+
+    world.stop(BrokerId(1), 100);
+    world.run(10_000, Faults::None);
+    assert_eq!(world.taking_part(), [1, 2, 3].map(BrokerId));
+    world.finish();
+}
+
 /// Three brokers in an order that depends on the seed.
 fn three(seed: u64) -> (BrokerId, BrokerId, BrokerId) {
     let id = |at: u64| BrokerId(1 + (seed + at) % 3);

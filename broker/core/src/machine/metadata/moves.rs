@@ -355,8 +355,8 @@ impl Planner<'_> {
         self.room.disk(broker.id).has_room_for(self.bytes)
     }
 
-    /// Of some members, chooses the one to remove: a silent one, then one of the fullest rack,
-    /// then a follower, and of those the one with the most replicas.
+    /// Of some members, chooses the one to remove: a silent one, then one with a full disk or a
+    /// damaged store, then one of the fullest rack, then a follower, and of those the one with the most replicas.
     fn most_dispensable(
         &self,
         among: impl Iterator<Item = BrokerId>,
@@ -365,7 +365,14 @@ impl Planner<'_> {
         among.max_by_key(|id| {
             let replicas = self.brokers.iter().find(|b| b.id == *id).map(|b| b.replicas);
             let is_silent = !self.situation.runs(id.0);
-            (is_silent, in_rack_of(self.meta, *id, members), *id != members[0], replicas)
+            let is_troubled = self.situation.outages.affects(id.0);
+            (
+                is_silent,
+                is_troubled,
+                in_rack_of(self.meta, *id, members),
+                *id != members[0],
+                replicas,
+            )
         })
     }
 

@@ -7,12 +7,18 @@ use super::outages::Outages;
 use super::placement::{in_rack_of, rack_of};
 use super::state::{Assignment, METADATA_VOTERS_MAX, MetadataState, Phase};
 use crate::ids::{BrokerId, METADATA_GROUP};
+use std::collections::BTreeSet;
 
 /// The fewest voters that survive the loss of one, and of any rack if each is in another.
 const VOTERS_MIN: usize = 3;
 
-/// Returns the change of the members or of the voters that is due.
-pub(crate) fn plan(meta: &MetadataState, outages: &Outages) -> Option<Command> {
+/// Returns the change of the members or of the voters that is due. The `overdue` brokers have been
+/// absent for so long that their replicas are replaced.
+pub(crate) fn plan(
+    meta: &MetadataState,
+    outages: &Outages,
+    overdue: &BTreeSet<BrokerId>,
+) -> Option<Command> {
     let group = meta.assignment(METADATA_GROUP)?;
     let waits_for_absent = group.replicas.iter().any(|r| !r.learner && outages.is_absent(r.broker));
     if !group.is_settled() && !waits_for_the_lost(meta, group) && !waits_for_absent {
@@ -21,14 +27,14 @@ pub(crate) fn plan(meta: &MetadataState, outages: &Outages) -> Option<Command> {
 
     // A draining broker needs the metadata as long as it has replicas of partitions.
     let mut members = members_with(meta, group, |draining| holds_partitions(meta, draining.0));
-    let mut voters = choose_voters(meta, outages, group, &members);
+    let mut voters = choose_voters(meta, outages, overdue, group, &members);
 
     // Such a change would not end, and the drain could no longer be cancelled.
     if 2 * voters.iter().filter(|id| !outages.is_silent(id.0)).count() <= voters.len() {
         members = members_with(meta, group, |draining| {
             !outages.is_silent(draining.0) || holds_partitions(meta, draining.0)
         });
-        voters = choose_voters(meta, outages, group, &members);
+        voters = choose_voters(meta, outages, overdue, group, &members);
     }
     members.sort_by_key(|member| !voters.contains(member));
 
@@ -74,16 +80,18 @@ pub(super) fn holds_partitions(meta: &MetadataState, id: u64) -> bool {
 fn choose_voters(
     meta: &MetadataState,
     outages: &Outages,
+    overdue: &BTreeSet<BrokerId>,
     group: &Assignment,
     members: &[BrokerId],
 ) -> Vec<BrokerId> {
     let votes = |id: BrokerId| group.replica_on(id).is_some_and(|replica| !replica.learner);
     let has_data = |id: BrokerId| group.replica_on(id).is_some_and(|r| !group.is_joining(&r));
 
-    // An absent broker keeps its vote, unless a change may be waiting for it to catch up and enough
-    // others can vote.
+    // An absent broker keeps its vote, unless enough others can vote, and it is overdue or a change
+    // may be waiting for it to catch up.
     let is_needed = members.iter().filter(|id| !outages.is_absent(id.0)).count() < VOTERS_MIN;
-    let keeps_vote = |id: BrokerId| votes(id) && (group.is_settled() || is_needed && has_data(id));
+    let is_awaited = |id: BrokerId| group.is_settled() && (is_needed || !overdue.contains(&id));
+    let keeps_vote = |id: BrokerId| votes(id) && (is_awaited(id) || is_needed && has_data(id));
     let is_eligible = |id: &BrokerId| !outages.is_absent(id.0) || keeps_vote(*id);
 
     let mut voters = Vec::new();

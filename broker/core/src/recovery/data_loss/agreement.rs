@@ -55,7 +55,7 @@ pub enum LossDecision {
     Wait(WaitReason),
     /// Store this plan, and carry it out.
     CarryOut(Box<LossPlan>),
-    /// Start unchanged, because every group has a valid majority.
+    /// Start unchanged, because every group has a valid majority that can start.
     Refuse,
     /// Start, because the request has ended.
     Start,
@@ -186,7 +186,9 @@ impl BrokerReport {
             others.iter().filter(|other| self.leaves_out(self) || !self.leaves_out(other));
         let is_newest = rank.is_some() && rivals.all(|o| o.inventory.metadata_rank() < rank);
         let all = Vec::from_iter(others.iter().chain([self]).map(|report| &report.inventory));
-        if is_informed && is_newest && Survivors::among(meta, &all).have_all_majorities() {
+        let survivors = Survivors::among(meta, &all);
+        let can_start = running.is_some() || survivors.are_most_members();
+        if is_informed && is_newest && can_start && survivors.have_all_majorities() {
             return LossDecision::Refuse;
         }
 

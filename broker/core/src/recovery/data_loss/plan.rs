@@ -3,6 +3,7 @@
 use super::inventory::{Inventory, ReplicaCopy};
 use crate::ids::{METADATA_GROUP, RaftGroupId};
 use crate::machine::metadata::state::{AcceptedLoss, Assignment, MetadataState, ReplicaRecord};
+use crate::node::incarnation::members;
 use crate::recovery::skips::{
     IDS_SKIPPED, INCARNATIONS_SKIPPED, METADATA_TERMS_SKIPPED, STEPS_SKIPPED, TERMS_SKIPPED,
 };
@@ -163,6 +164,13 @@ impl<'a> Survivors<'a> {
 
     pub(super) fn have_all_majorities(&self) -> bool {
         self.stored_groups().all(|(group, assignment)| self.has_majority(group, assignment))
+    }
+
+    /// Returns true if the survivors are enough to confirm each other's volumes when all start.
+    pub(super) fn are_most_members(&self) -> bool {
+        let (present, absent): (Vec<_>, Vec<_>) =
+            members(self.meta).partition(|member| self.contains(member.0));
+        present.len() > absent.len()
     }
 
     /// Finds a group whose newest copy is damaged, and the broker of that copy. Continuing from

@@ -35,6 +35,10 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
+        Self::with_replicas(7)
+    }
+
+    fn with_replicas(most: u32) -> Self {
         let broker =
             |id| Broker { id, name: format!("b{id}"), version: "1".into(), ..Default::default() };
         let mut meta = MetadataState::form("c", &Vec::from_iter((1..=7).map(broker)));
@@ -42,7 +46,7 @@ impl Cluster {
 
         let on = |brokers: u32| vec![Placement { brokers: (1..=brokers.into()).collect() }];
         let [broken, whole] =
-            [("default/broken", 7), ("default/whole", 3)].map(|(name, replicas)| {
+            [("default/broken", most), ("default/whole", 3)].map(|(name, replicas)| {
                 let spec = TopicSpec { partitions: 1, replicas, ..Default::default() };
                 let placements = on(replicas);
                 let topic =
@@ -50,7 +54,7 @@ impl Cluster {
                 meta.apply(&CommandKind::ApplyTopic(topic).into()).unwrap();
                 meta.group_of(name, 0).unwrap()
             });
-        let coordinators = CreateCoordinators { placements: on(7) };
+        let coordinators = CreateCoordinators { placements: on(most) };
         meta.apply(&CommandKind::CreateCoordinators(coordinators).into()).unwrap();
 
         let coordinator = meta.coordinators().next().unwrap();
@@ -240,6 +244,12 @@ fn a_majority_that_answers_is_not_fenced_although_it_is_named_as_absent() {
         others.push(fourth);
     };
     assert_eq!(cluster.decide(add_fourth), LossDecision::Refuse);
+}
+
+#[test]
+fn survivors_that_are_too_few_to_start_continue_without_a_loss() {
+    let plan = Cluster::with_replicas(5).accept();
+    assert!(plan.groups.values().all(|group| group.is_complete));
 }
 
 #[test]

@@ -273,17 +273,19 @@ impl Broker {
         Ok(engine.driver.restore(group, part, permit).await?.base_offset)
     }
 
-    /// Makes an empty partition led here refuse publishes until the restore has ended.
+    /// Makes a partition led here refuse publishes until the restore has ended. It must have no
+    /// record from `copied_end` on.
     pub async fn seal_partition(
         &self,
         session: &Session,
         restore: u64,
         of: &TopicPartition,
+        copied_end: u64,
     ) -> Result<(), Error> {
         self.authorize_backup(session)?;
         let group = self.engine.partition_in_restore(restore, of).await?.group;
         let act = self.act(session, "SealPartition", &format!("{} {}", of.topic, of.partition));
-        act.end(self.engine.driver.seal(group, restore).await)
+        act.end(self.engine.driver.seal(group, restore, copied_end).await)
     }
 
     /// Makes the staged topics and their subscriptions visible, all or none.

@@ -90,9 +90,9 @@ impl CoreLoop {
                 self.waiting.insert(ticket, pending);
                 node.restore(ticket, group, part);
             }
-            Event::Seal(group, restore, to) => {
+            Event::Seal { group, holder, copied_end, to } => {
                 self.waiting.insert(ticket, PendingRequest::Control(group, to));
-                node.seal(ticket, group, restore);
+                node.seal(ticket, group, holder, copied_end);
             }
             Event::Command(mut command, to) => {
                 self.waiting.insert(ticket, PendingRequest::Command(to));

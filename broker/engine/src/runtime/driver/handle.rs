@@ -61,8 +61,8 @@ impl Driver {
     }
 
     /// Seals a partition for a restore; see [`Node::seal`].
-    pub(crate) fn seal(&self, group: RaftGroupId, restore: u64) -> Promise<()> {
-        self.request(self.shards().of(group), |to| Event::Seal(group, restore, to))
+    pub(crate) fn seal(&self, group: RaftGroupId, holder: u64, copied_end: u64) -> Promise<()> {
+        self.request(self.shards().of(group), |to| Event::Seal { group, holder, copied_end, to })
     }
 
     /// Proposes a metadata command. Returns once it is applied here; this broker must lead the

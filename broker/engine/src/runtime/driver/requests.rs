@@ -145,7 +145,12 @@ pub(super) enum Event {
     Control(Leadership, Control, ReplyTo<()>),
     DeleteRecords(RaftGroupId, u64, ReplyTo<()>),
     Restore(RaftGroupId, Box<(RestoredPart, Permit)>, ReplyTo<Committed>),
-    Seal(RaftGroupId, u64, ReplyTo<()>),
+    Seal {
+        group: RaftGroupId,
+        holder: u64,
+        copied_end: u64,
+        to: ReplyTo<()>,
+    },
     Command(Box<Command>, ReplyTo<Applied>),
     /// A coordinator, and a request with the full name of its consumer group and with its turn.
     Coordinate(RaftGroupId, Box<(String, GroupRequest, Option<Turn>)>, ReplyTo<GroupOutcome>),

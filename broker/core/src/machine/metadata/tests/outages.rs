@@ -162,6 +162,22 @@ fn a_silent_broker_gets_no_vote_until_it_returns() {
 }
 
 #[test]
+fn an_overdue_broker_passes_its_vote_on_unless_too_few_others_could_vote() {
+    for (racks, expected) in [("abcdefg", "cdefg"), ("abcd", "abcd")] {
+        let mut cluster = Cluster::new(racks);
+        cluster.run();
+        let overdue = [1, 2].map(BrokerId).into();
+        [1, 2].into_iter().for_each(|broker| cluster.set_outage(broker, Outage::Absent));
+        assert_eq!(cluster.begin_changes(), 0);
+
+        let change =
+            crate::machine::metadata::voters::plan(&cluster.state, &cluster.outages, &overdue);
+        assert!(change.is_none_or(|change| cluster.state.apply(&change).is_ok()));
+        assert_eq!(cluster.metadata_racks(), expected);
+    }
+}
+
+#[test]
 fn five_voters_become_three_only_while_those_three_run() {
     let mut cluster = Cluster::new("aaabc");
     cluster.set_outage(4, Outage::Silent);

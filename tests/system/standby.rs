@@ -509,7 +509,7 @@ async fn a_refused_promotion_names_its_cause_and_does_not_fence_the_source() {
     for (point, replaces, cause) in [
         ("exact", standby.id.as_str(), wrong_id.as_str()),
         ("final", source.id.as_str(), "no final point"),
-        ("999999", source.id.as_str(), "lacks point 999999"),
+        ("999999", source.id.as_str(), "point 999999 does not exist yet"),
         // Its three replicas need three brokers.
         ("exact", source.id.as_str(), "the topic default/t"),
     ] {
@@ -696,6 +696,9 @@ async fn a_primary_takes_neither_the_bucket_of_its_standby_nor_that_of_a_rehears
 async fn a_standby_without_its_source_does_not_claim_to_have_fenced_it() {
     let [east, west] = [(); 2].map(|()| Bucket::create());
     let old = Site::primary(1, &east).await;
+    let replaced = Site::standby(1, &west, &old).await;
+    replaced.catches_up_with(&old).await;
+    drop(replaced);
     let new = Site::standby(1, &west, &old).await;
     old.demote().await;
     status_shows(&new.client, "it has the final point", |status| status.is_final).await;

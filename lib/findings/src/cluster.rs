@@ -34,6 +34,7 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
     all.extend(of_partitions(survey));
     all.extend(of_settings(survey));
     all.extend(of_archive(survey));
+    all.extend(of_demotion(&survey.metadata));
     all.extend(of_restore(&survey.metadata));
     all.extend(of_versions(&survey.metadata));
     all.sort_by_key(|finding| finding.severity);
@@ -314,11 +315,24 @@ fn of_archive(survey: &Survey) -> Option<Finding> {
     let remedy = match severity {
         Severity::Note => "wait; `weir cluster status` shows its newest point".to_owned(),
         _ if reason == "ArchiveBehind" => "see WeirArchivePointTooOld in the runbook".to_owned(),
+        _ if reason == "Fenced" => "see ArchiveInUse in the runbook".to_owned(),
+        _ if reason == "SourceNotFenced" => "see PromotionRefused in the runbook".to_owned(),
+        _ if reason == "BucketUnsuitable" => "see BucketUnreachable in the runbook".to_owned(),
         _ => format!("see {reason} in the runbook"),
     };
 
     let cause = format!("its archive {}: {}", archive.url, archive.message);
     Some(Finding { severity, reason, subject: Subject::Cluster, cause, remedy })
+}
+
+fn of_demotion(metadata: &v1::GetMetadataResponse) -> Option<Finding> {
+    (metadata.archive.as_ref()?.role() == v1::ArchiveRole::Demoted).then(|| Finding {
+        severity: Severity::Warning,
+        reason: "Demoted",
+        subject: Subject::Cluster,
+        cause: "it is demoted, and refuses clients".to_owned(),
+        remedy: "promote its standby, or remove archive.demoted".to_owned(),
+    })
 }
 
 fn of_restore(metadata: &v1::GetMetadataResponse) -> Option<Finding> {

@@ -152,6 +152,10 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
         (|s| report_archive(s, v1::ArchiveState::Current), ""),
         (|s| report_archive(s, v1::ArchiveState::Behind), "ArchiveBehind"),
         (|s| report_archive(s, v1::ArchiveState::BucketUnreachable), "BucketUnreachable"),
+        (
+            |s| s.metadata.archive.get_or_insert_default().set_role(v1::ArchiveRole::Demoted),
+            "Demoted",
+        ),
         (|s| place_in_zones(s, "abc"), ""),
         (|s| place_in_zones(s, "aab"), ""),
         (|s| place_in_zones(s, "aabc"), "Colocated Colocated"),

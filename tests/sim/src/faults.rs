@@ -319,7 +319,7 @@ impl World {
 
     /// Returns true if a broker has written marks after the copy of its disk was made. Only then
     /// can the others detect the copy.
-    fn has_old_copy(&self, at: BrokerId) -> bool {
+    pub(crate) fn has_old_copy(&self, at: BrokerId) -> bool {
         let host = &self.hosts[&at];
         let own = |store: &MemStore| {
             let known = store.incarnations().expect("memory");

@@ -7,7 +7,7 @@
 //! | Undoing is enough. | [`World::settle`], [`World::await_whole_archive`] |
 //! | Weir tells the truth. | [`World::check_reports`] |
 
-use crate::archive::{LostObjects, Request};
+use crate::archive::{Bucket, LostObjects, Request};
 use crate::host::Host;
 use crate::state::Asked;
 use crate::{Faults, TOPIC, World};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use weir_core::effects::DiskSpace;
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::command::{ApplyTopic, CommandKind, SetPhase};
-use weir_core::machine::metadata::state::{Phase, TopicSpec};
+use weir_core::machine::metadata::state::{Broker, Phase, TopicSpec};
 use weir_store::mem::MemStore;
 
 /// Longer than every timer of the simulated limits, ms.
@@ -30,6 +30,10 @@ const LARGE_DISK_BYTES: u64 = 1 << 40;
 pub enum Mistake {
     /// One or two brokers start without their volumes.
     UnmountedVolumes,
+    /// A broker starts with an old copy of its volume.
+    OldVolume,
+    /// Most brokers are in one zone.
+    UnevenZones,
     /// The topic gets any number of replicas.
     Replicas,
     /// Any number of brokers is drained.
@@ -42,6 +46,8 @@ pub enum Mistake {
     EmptiedBucket,
     /// The URL leads to an earlier copy of the bucket.
     OlderBucket,
+    /// The URL leads to the archive of another cluster.
+    ForeignBucket,
     /// Some objects are deleted.
     DeletedObjects,
     /// The bucket has reached its quota.
@@ -52,16 +58,24 @@ pub enum Mistake {
 
 impl Mistake {
     /// Those that need no archive.
-    pub const OF_BROKERS: &[Self] =
-        &[Self::UnmountedVolumes, Self::Replicas, Self::Drain, Self::SmallDisks];
+    pub const OF_BROKERS: &[Self] = &[
+        Self::UnmountedVolumes,
+        Self::OldVolume,
+        Self::UnevenZones,
+        Self::Replicas,
+        Self::Drain,
+        Self::SmallDisks,
+    ];
     /// Those of a cluster with an archive.
     pub const WITH_ARCHIVE: &[Self] = &[
         Self::UnmountedVolumes,
+        Self::OldVolume,
         Self::Replicas,
         Self::Drain,
         Self::ShortLocalRetention,
         Self::EmptiedBucket,
         Self::OlderBucket,
+        Self::ForeignBucket,
         Self::DeletedObjects,
         Self::FullBucket,
         Self::MissingRight,
@@ -76,6 +90,8 @@ struct Undo {
     drained: Vec<BrokerId>,
     has_small_disks: bool,
     objects: Vec<LostObjects>,
+    /// The bucket of another cluster, and the own one.
+    exchanged: Option<(Bucket, Bucket)>,
 }
 
 /// A schedule.
@@ -104,7 +120,12 @@ impl World {
 
     fn make(&mut self, mistake: Mistake, undo: &mut Undo) {
         match mistake {
+            // The other cluster's objects stay, so that their check is exact.
+            Mistake::EmptiedBucket | Mistake::DeletedObjects | Mistake::OlderBucket
+                if undo.exchanged.is_some() => {}
             Mistake::UnmountedVolumes => self.unmount_volumes(undo),
+            Mistake::OldVolume => self.mount_old_volume(undo),
+            Mistake::UnevenZones => self.choose_zones(undo),
             Mistake::Replicas => {
                 let replicas = 1 + self.dice.roll(5) as u32;
                 self.change_topic(undo, |spec| spec.replicas = replicas);
@@ -122,6 +143,7 @@ impl World {
                 self.pass(ms, Faults::None, undo);
                 undo.objects.push(self.replace_objects(&copy));
             }
+            Mistake::ForeignBucket => undo.exchanged = Some(self.use_foreign_bucket()),
             Mistake::FullBucket => self.fill_bucket(),
             Mistake::MissingRight => {
                 let request = self.dice.pick(&Request::ALL).expect("there are some");
@@ -200,11 +222,13 @@ impl World {
 
     fn undo(&mut self, mut undo: Undo) {
         // A broker that has got a new id keeps its new data.
-        for (at, name, store) in std::mem::take(&mut undo.volumes) {
+        for (at, name, store) in std::mem::take(&mut undo.volumes).into_iter().rev() {
             let has_id = self.metadata().is_none_or(|meta| {
                 meta.broker(at).is_some_and(|broker| broker.phase() != Phase::Lost)
             });
-            if has_id && let Some(host) = self.hosts.get_mut(&at) {
+            if has_id && self.hosts.contains_key(&at) {
+                self.crash(at);
+                let host = self.hosts.get_mut(&at).expect("a host");
                 host.name.clone_from(&name);
                 host.store = store;
                 self.joining.retain(|joining| joining.name != name);
@@ -217,6 +241,9 @@ impl World {
         }
         if self.archiving.is_some() {
             self.heal_bucket();
+        }
+        if let Some((foreign, own)) = &undo.exchanged {
+            self.leave_foreign_bucket(foreign, own);
         }
         for objects in undo.objects.iter().rev() {
             self.put_back(objects);
@@ -251,6 +278,38 @@ impl World {
                 ));
                 self.lose_volume(at);
             }
+        }
+    }
+
+    fn mount_old_volume(&mut self, undo: &mut Undo) {
+        let at = self.any();
+        self.copy_volume(at);
+        let ms = 3_000 + self.dice.roll(5_000);
+        self.pass(ms, Faults::None, undo);
+
+        // A single broker has nobody who could notice it.
+        let brokers = self.brokers();
+        if brokers.len() > 1 && brokers.contains(&at) && self.has_old_copy(at) {
+            self.crash(at);
+            undo.volumes.push((at, self.hosts[&at].name.clone(), self.hosts[&at].store.clone()));
+            self.roll_back(at);
+        }
+    }
+
+    fn choose_zones(&mut self, undo: &Undo) {
+        for id in self.brokers() {
+            let rack = self.dice.pick(&["a", "a", "a", "b", "c"]).expect("there are some");
+            self.insist(2_000, undo, |world| {
+                let present = world.metadata().and_then(|meta| meta.broker(id).cloned());
+                let Some(present) = present.filter(|broker| broker.rack != rack) else {
+                    return true;
+                };
+                if let Some(controller) = world.controller() {
+                    let broker = Broker { rack: rack.to_owned(), ..present };
+                    world.propose(controller, Asked::Administer, CommandKind::UpdateBroker(broker));
+                }
+                false
+            });
         }
     }
 

@@ -376,7 +376,8 @@ fn mistake_runs() -> u64 {
 /// Has a fifth as many schedules as the test of records, or `MISTAKE_RUNS`.
 #[test]
 fn no_mistake_with_brokers_loses_a_record_and_undoing_it_is_enough() {
-    let expected = ["returned volume", "move without space", "removed broker"];
+    let expected =
+        ["returned volume", "rolled-back volume", "move without space", "removed broker"];
     let world = |seed| World::new(seed, 5, 3).varied();
     run_mistakes(mistake_runs(), Mistake::OF_BROKERS, world, &expected);
 }
@@ -391,7 +392,7 @@ fn no_mistake_with_an_archive_loses_a_record_or_is_reported_as_current() {
         let settings = Settings { history_ms, limits, ..small_settings() };
         World::new(seed, 5, 3).varied().with_archive(settings)
     };
-    let expected = ["returned objects", "reported trouble of the archive"];
+    let expected = ["returned objects", "foreign bucket", "reported trouble of the archive"];
     run_mistakes(mistake_runs().div_ceil(2), Mistake::WITH_ARCHIVE, world, &expected);
 }
 

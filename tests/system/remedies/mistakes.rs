@@ -17,11 +17,16 @@ use weir_harness::{eventually, is_ready};
 const BROKERS: usize = 3;
 /// Longer than the timers of elections, of silent brokers, and of small archives.
 const UNNOTICED: Duration = Duration::from_secs(12);
+/// Takes a folder and a command, which alone sees that folder as read-only.
+const IN_READ_ONLY: &str =
+    r#"unshare --map-root-user --mount sh -c 'mount --bind -o ro "$0" "$0" && exec "$@"'"#;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Mistake {
     EmptyVolume,
     SwappedVolumes,
+    OldVolume,
+    ReadOnlyVolume,
     MissingFile,
     ShortFile,
     ShortLocalRetention,
@@ -30,9 +35,11 @@ enum Mistake {
     UnreachableBucket,
 }
 
-const MISTAKES: [Mistake; 8] = [
+const MISTAKES: [Mistake; 10] = [
     Mistake::EmptyVolume,
     Mistake::SwappedVolumes,
+    Mistake::OldVolume,
+    Mistake::ReadOnlyVolume,
     Mistake::MissingFile,
     Mistake::ShortFile,
     Mistake::ShortLocalRetention,
@@ -45,6 +52,7 @@ enum Undo {
     Nothing,
     Volume(usize),
     Swap(usize, usize),
+    Mount(usize),
     File { broker: usize, path: PathBuf, content: Vec<u8>, left: Option<u64> },
     Objects(PathBuf),
     Connection,
@@ -56,6 +64,7 @@ struct Person {
     dice: fastrand::Rng,
     /// Brokers whose volumes are still untouched.
     untouched: Vec<usize>,
+    read_only: Option<usize>,
     may_have_cold_records: bool,
 }
 
@@ -79,14 +88,20 @@ impl Person {
         let mut dice = fastrand::Rng::with_seed(seed);
         let mut untouched = Vec::from_iter(0..BROKERS);
         dice.shuffle(&mut untouched);
-        let mut person = Self { site, bucket, dice, untouched, may_have_cold_records: false };
+        let mut person =
+            Self { site, bucket, dice, untouched, read_only: None, may_have_cold_records: false };
         (0..BROKERS).for_each(|at| person.start(at));
         person.await_health().await;
         person
     }
 
     fn start(&mut self, at: usize) {
-        self.site.spawn(at, &format!("export {SMALL_OBJECTS}=1"));
+        let mut setup = format!("export {SMALL_OBJECTS}=1");
+        if self.read_only == Some(at) {
+            setup +=
+                &format!("\nset -- {IN_READ_ONLY} '{}' \"$@\"", self.site.volume(at).display());
+        }
+        self.site.spawn(at, &setup);
     }
 
     /// Kills brokers, changes files, and starts them again.
@@ -119,6 +134,15 @@ impl Person {
                 self.swap(one, other);
                 Undo::Swap(one, other)
             }
+            Mistake::OldVolume => {
+                self.untouched.pop();
+                self.mount_old_volume(broker).await
+            }
+            Mistake::ReadOnlyVolume => {
+                self.read_only = self.untouched.pop();
+                self.restart(&[broker], |_| {});
+                Undo::Mount(broker)
+            }
             Mistake::MissingFile | Mistake::ShortFile => {
                 self.untouched.pop();
                 self.damage_file(broker, mistake == Mistake::MissingFile)
@@ -139,6 +163,18 @@ impl Person {
                 Undo::Connection
             }
         }
+    }
+
+    async fn mount_old_volume(&mut self, broker: usize) -> Undo {
+        let old = self.site.file("old-volume");
+        self.restart(&[broker], |site| copy_missing(&site.volume(broker), &old));
+        tokio::time::sleep(UNNOTICED / 2).await;
+
+        self.restart(&[broker], |site| {
+            fs::rename(site.volume(broker), site.file(&format!("unmounted-{broker}"))).unwrap();
+            fs::rename(old, site.volume(broker)).unwrap();
+        });
+        Undo::Volume(broker)
     }
 
     fn damage_file(&mut self, broker: usize, is_missing: bool) -> Undo {
@@ -188,6 +224,10 @@ impl Person {
                 }
             }),
             Undo::Swap(one, other) => self.swap(one, other),
+            Undo::Mount(broker) => {
+                self.read_only = None;
+                self.restart(&[broker], |_| {});
+            }
             Undo::Objects(aside) => copy_missing(&aside, &self.bucket.objects()),
             Undo::Connection => self.bucket.connect(),
             Undo::Nothing => {}

@@ -207,7 +207,9 @@ impl Archiver {
             pieces.push(piece);
         }
 
+        let bytes = object.len() as u64;
         self.store_copy(ObjectKind::Journal, key, object).await?;
+        self.shared.lock().seen_journals.insert(name, bytes);
         Ok((pieces, memory))
     }
 

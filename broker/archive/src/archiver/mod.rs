@@ -94,6 +94,10 @@ struct Shared {
     seen_journals: chains::SeenJournals,
     /// The point that this broker has created last, while it is the controller.
     newest: Option<Arc<Point>>,
+    /// The newest point from before this controller whose journals it has not seen; 0 at the end.
+    unseen_point: Option<u64>,
+    /// The number of a final point that had all its objects, and the monotonic time of its next check.
+    final_check: (u64, u64),
     /// Whether this broker's last point or copy has failed because the bucket is full.
     is_full: bool,
     /// The id of an archive, and the horizon that its next point should record.

@@ -27,7 +27,8 @@ pub(super) struct ColdRecords {
 
 impl Archiver {
     /// Refuses to leave an archive that has the only copy of a record, or a final point. Returns its
-    /// id if only its root is missing, or if it can be uploaded again from the disks.
+    /// id if only its root is missing, or if it can be uploaded again from the disks. An emptied prefix
+    /// keeps its id and its numbers, so that a person can put the objects back.
     pub(super) async fn needed_archive(
         &self,
         meta: &MetadataState,
@@ -45,7 +46,9 @@ impl Archiver {
             )));
         }
 
-        let Some(cold) = self.cold_group(meta, found_id).await? else { return Ok(None) };
+        let Some(cold) = self.cold_group(meta, found_id).await? else {
+            return Ok((found.is_none() && left.url == self.settings.url).then_some(left.archive));
+        };
         if found.is_none() && cold.is_on_disks {
             return Ok(Some(cold.archive));
         }

@@ -2,7 +2,7 @@
 //! tokens tell copies of one cluster apart.
 
 use super::{Archiver, Event};
-use crate::format::{ObjectWriter, Point, ROOT, Root, point_key};
+use crate::format::{ObjectWriter, POINTS, Point, ROOT, Root, point_key};
 use crate::{Archive, ArchiveError};
 use std::sync::Arc;
 use weir_core::machine::metadata::command::{ClaimArchive, CommandKind};
@@ -32,6 +32,24 @@ impl Newest {
     /// Returns the id of a promoted cluster that has taken the archive from this one.
     pub(super) fn successor(&self, meta: &MetadataState) -> Option<&str> {
         self.point.as_deref().map(Point::owner).filter(|owner| *owner != meta.cluster_id)
+    }
+
+    /// Refuses the points of a cluster that does not descend from this one, and so has not replaced it.
+    pub(super) fn check_descent(&self, meta: &MetadataState) -> Result<(), ArchiveError> {
+        let is_other = |point: &&Point| point.cluster_id != meta.cluster_id;
+        let Some(point) = self.point.as_deref().filter(is_other) else { return Ok(()) };
+        let Some(claim) = meta.claim_to(point.archive) else {
+            return Err(ArchiveError::InUse(point.owner().to_owned()));
+        };
+
+        let is_earlier = meta.recovery.is_some_and(|first| point.number < first.point);
+        if is_earlier && point.generation() <= claim.generation {
+            return Err(ArchiveError::Unsuitable(format!(
+                "this url has only points from before the promotion; bring the later ones back, or \
+                 give them up by deleting all objects below {POINTS}/"
+            )));
+        }
+        Ok(())
     }
 
     /// Returns false if a successor or a copy of the cluster has created the newest point.
@@ -106,6 +124,9 @@ impl Archiver {
             let newest = self.find_newest(&self.archive, &Newest::default()).await?.point;
             let owner = newest.as_deref().map_or(root.cluster_id.as_str(), Point::owner);
             return Err(ArchiveError::InUse(owner.to_owned()));
+        }
+        if found.is_none() {
+            self.find_newest(&self.archive, &Newest::default()).await?.check_descent(meta)?;
         }
         let kept = self.needed_archive(meta, found.as_ref()).await?;
         self.probe().await?;

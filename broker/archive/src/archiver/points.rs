@@ -25,6 +25,8 @@ const RETRY_MS_MAX: u64 = 5_000;
 const SWITCH_MS_MAX: u64 = 500;
 /// Points after which the recent journals are listed again.
 const POINTS_PER_LISTING: u64 = 3;
+/// Intervals after which the objects of a final point are looked for again.
+const INTERVALS_PER_FINAL_CHECK: u64 = 5;
 
 /// What the brokers have journaled for a point.
 #[derive(Default)]
@@ -99,6 +101,7 @@ impl Archiver {
         let mut shared = self.shared.lock();
         shared.newest = None;
         shared.seen_journals.clear();
+        shared.unseen_point = None;
         shared.is_full = false;
         shared.wanted_horizon = None;
         shared.status = None;
@@ -203,9 +206,13 @@ impl Archiver {
         let known = known.map(Newest::from).unwrap_or_default();
         let newest = self.find_newest(&self.archive, &known).await?;
         self.check_copy(meta, meta.claim_to(archive), &newest).await?;
+        newest.check_descent(meta)?;
         let has_stopped = self.is_demoted && meta.refuses_clients() && newest.is_own(meta);
-        if let Some(last) = newest.point.clone().filter(|point| has_stopped && point.is_final) {
-            return Ok((last, None));
+        let last = newest.point.clone().filter(|point| has_stopped && point.is_final);
+        if let Some(last) = &last
+            && self.is_whole(last).await?
+        {
+            return Ok((last.clone(), None));
         }
 
         let claim = self.claim_next(archive, meta, &newest).await?;
@@ -226,7 +233,8 @@ impl Archiver {
         let confirmed_ms = self.host.in_shard(FIRST_SHARD, |node| node.confirmed_ms()).await?;
         let time_ms = confirmed_ms.max(parent.map(|parent| parent.time_ms));
         let mark = PointMark { number: claim.number, time_ms: time_ms.unwrap_or(0) };
-        let follows_gap = claim.number > newest.number + 1 || known.number > newest.number;
+        let follows_gap =
+            claim.number > newest.number + 1 || known.number > newest.number || last.is_some();
         let order = JournalOrder { archive, point: mark, follows_gap, ..Default::default() };
         let journals = self.collect_journals(order, meta, &noted, parent).await;
 
@@ -248,10 +256,33 @@ impl Archiver {
         Ok((point.into(), obstacle.or_else(|| self.shared.lock().sweep_failure.clone())))
     }
 
+    /// Returns false if the bucket has lost an object of a final point, which another must then follow.
+    async fn is_whole(&self, last: &Point) -> Result<bool, ArchiveError> {
+        let now_ms = self.host.now_ms();
+        let (number, due_ms) = self.shared.lock().final_check;
+        if number == last.number && now_ms < due_ms {
+            return Ok(true);
+        }
+
+        match self.find_all_segments(last).await {
+            Err(error) if error.is_damage() => {
+                self.host.report(Event::Failed("find an object of the final point", error));
+                return Ok(false);
+            }
+            found => found?,
+        }
+        let due_ms = now_ms + INTERVALS_PER_FINAL_CHECK * self.settings.interval_ms;
+        self.shared.lock().final_check = (last.number, due_ms);
+        Ok(true)
+    }
+
     /// Removes the groups that need new bases from the parent of the next point.
     async fn end_broken_chains(&self, parent: &mut Arc<Point>) {
         self.note_journals(parent);
-        if !parent.number.is_multiple_of(POINTS_PER_LISTING) {
+        if let Err(error) = self.note_earlier_journals(parent).await {
+            self.host.report(Event::Failed("read an earlier point", error));
+        }
+        if !parent.number.is_multiple_of(POINTS_PER_LISTING) && !self.is_demoted {
             return;
         }
 
@@ -392,7 +423,8 @@ fn assemble(
         feature_level: meta.feature_level().number(),
         losses: meta.losses.len() as u64,
         generations: parent.map_or(vec![mark.number], |parent| parent.generations.clone()),
-        horizon: parent.map_or(mark.number, |parent| parent.horizon),
+        // Lost points may be put back. Like those before a promotion, they stay for one history.
+        horizon: parent.map_or(1, |parent| parent.horizon),
         horizon_moved_ms: parent.map_or(mark.time_ms, |parent| parent.horizon_moved_ms),
         newest_exact: unproven.is_empty().then_some(mark).or(parent.and_then(|p| p.newest_exact)),
         groups,

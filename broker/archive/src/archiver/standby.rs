@@ -5,7 +5,9 @@ use super::copying::Copied;
 use super::departure::{check_not_taken_over, other_successor};
 use super::ownership::Newest;
 use super::{Archiver, Event, ObjectKind};
-use crate::format::{GroupRecord, ObjectWriter, Point, ROOT, point_key, standby_key};
+use crate::format::{
+    GroupRecord, ObjectWriter, Point, ROOT, Root, copies_key, point_key, standby_key,
+};
 use crate::{Archive, ArchiveError};
 use std::sync::Arc;
 use weir_core::ids::METADATA_GROUP;
@@ -26,6 +28,8 @@ const EXACT_INTERVALS_MAX: u64 = 6;
 /// In a bucket of copies, a generation begins at a multiple of this. A copy that arrives late, and
 /// the points that the source has created since, then have lower numbers.
 const GENERATION_GAP: u64 = 1_000_000;
+/// Time for which a promotion waits for a source that fails, unless [`EXACT_INTERVALS_MAX`] are shorter.
+const SOURCE_PATIENCE_MS: u64 = 30_000;
 /// Time between two attempts to fence a source that was away during the promotion.
 const FENCE_RETRY_MS: u64 = 2_000;
 
@@ -70,6 +74,10 @@ pub(super) struct Following {
     is_well: bool,
     /// Whether this round has begun without a new point, which a source that was left does not get.
     is_quiet: bool,
+    /// Monotonic time since which the source has failed during a promotion.
+    source_failed_ms: Option<u64>,
+    /// The cluster whose points the own bucket marks as copies.
+    marked_cluster: String,
     /// The doubts after which the own bucket had all objects.
     settled_doubts: Option<u64>,
 }
@@ -85,9 +93,16 @@ impl Following {
         let quiet_ms = now_ms - self.advanced_ms.max(self.listed_ms);
         if quiet_ms > QUIET_MS_MIN.max(3 * interval_ms) || now_ms - self.listed_ms > UNLISTED_MS_MAX
         {
-            let Self { copied, settled_doubts, rounds, .. } = std::mem::take(self);
-            *self =
-                Self { copied, settled_doubts, rounds, listed_ms: now_ms, ..Default::default() };
+            let Self { copied, settled_doubts, rounds, source_failed_ms, .. } =
+                std::mem::take(self);
+            *self = Self {
+                copied,
+                settled_doubts,
+                rounds,
+                source_failed_ms,
+                listed_ms: now_ms,
+                ..Default::default()
+            };
         }
     }
 }
@@ -209,8 +224,9 @@ impl Archiver {
 
         let source = standby.source.as_ref().unwrap_or(&self.archive);
         known.source = match self.find_newest(source, &known.source).await {
-            Err(ArchiveError::Bucket(_)) | Ok(Newest { point: None, .. }) if may_do_without => {
-                return Ok(());
+            Ok(Newest { point: None, .. }) if may_do_without => return Ok(()),
+            Err(ArchiveError::Bucket(why)) if may_do_without => {
+                return self.give_source_up(known, &why);
             }
             Err(ArchiveError::Bucket(why))
                 if standby.promotion.is_some()
@@ -224,6 +240,7 @@ impl Archiver {
             }
             newest => newest?,
         };
+        known.source_failed_ms = None;
 
         match self.follow(standby, source, meta, known).await {
             Err(error) if may_do_without && error.is_damage() => {
@@ -232,6 +249,19 @@ impl Archiver {
             }
             followed => followed,
         }
+    }
+
+    /// Fails for a while. A source that returns may have much more than the own copies.
+    fn give_source_up(&self, known: &mut Following, why: &str) -> Result<(), ArchiveError> {
+        let patience_ms = SOURCE_PATIENCE_MS.min(EXACT_INTERVALS_MAX * self.settings.interval_ms);
+        let now_ms = self.host.now_ms();
+        if now_ms >= *known.source_failed_ms.get_or_insert(now_ms) + patience_ms {
+            return Ok(());
+        }
+        Err(ArchiveError::Bucket(format!(
+            "the source may have later points; the promotion continues without it after {} s: {why}",
+            patience_ms.div_ceil(1_000)
+        )))
     }
 
     /// Copies the source, and fences it if a promotion asks for that and is going to succeed.
@@ -268,7 +298,7 @@ impl Archiver {
         if !matches!(promotion, Promotion::Point(_)) {
             check_not_taken_over(&newest, meta)?;
         }
-        if promotion == Promotion::Final && self.lacks_source(standby, meta).await? {
+        if promotion == Promotion::Final && self.lacks_source(standby, &newest.cluster_id).await? {
             return Err(refused(
                 "this url has only a copy, where a fence stops nobody; give the standby its source again",
             ));
@@ -280,6 +310,9 @@ impl Archiver {
         let chosen = self.choose(&self.archive, promotion, &newest).await?;
         if standby.source.is_some() {
             self.complete_copy(source, &chosen).await?;
+        } else if promotion == Promotion::Final {
+            // The demoted cluster can still upload what is missing.
+            self.find_all_segments(&chosen).await?;
         }
         self.check_point(meta, &chosen).await?;
 
@@ -308,17 +341,18 @@ impl Archiver {
         self.copy_newest(standby, meta, fence, known).await
     }
 
-    /// Returns true if this cluster has copied another bucket, which its settings no longer name.
+    /// Returns true if the own bucket has only copies of a cluster's points, and no source is named.
     async fn lacks_source(
         &self,
         standby: &Standby,
-        meta: &MetadataState,
+        cluster_id: &str,
     ) -> Result<bool, ArchiveError> {
-        Ok(standby.source.is_none() && self.archive.has(&standby_key(&meta.cluster_id)).await?)
+        Ok(standby.source.is_none() && self.archive.has(&copies_key(cluster_id)).await?)
     }
 
     async fn lacks_journal(&self, known: &Following) -> Result<bool, ArchiveError> {
         let Some(own) = &known.own.point else { return Ok(false) };
+        self.note_present_journals(own).await?;
         self.note_journals(own);
 
         let is_due = known.rounds.is_multiple_of(ROUNDS_PER_LISTING);
@@ -415,6 +449,11 @@ impl Archiver {
                 true => newest.clone(),
                 false => source.point(number).await?.into(),
             };
+            if known.own.point.is_none() || known.marked_cluster != point.cluster_id {
+                let root = Root { id: point.archive, cluster_id: point.cluster_id.clone() };
+                self.archive.create(ObjectWriter::of(copies_key(&point.cluster_id), &root)).await?;
+                known.marked_cluster = root.cluster_id;
+            }
             self.copy_point(source, &point, known.own.point.as_deref(), &mut known.copied).await?;
             self.show_copy(&point);
             known.own = point.into();
@@ -494,7 +533,7 @@ impl Archiver {
         let Some(recovery) = meta.recovery.filter(|_| self.shared.lock().status.is_some()) else {
             return Ok(false);
         };
-        if self.lacks_source(standby, &meta).await? {
+        if self.lacks_source(standby, replaced).await? {
             return Err(refused(
                 "this cluster was promoted from a copy; add the source, or remove the section standby \
                  once that cluster has stopped",
@@ -515,13 +554,23 @@ impl Archiver {
         match last.owner() {
             owner if owner == meta.cluster_id => Ok(true),
             owner if owner == replaced && last.replaced_by.is_empty() => {
-                if self.archive.point(recovery.point).await?.replaces != replaced {
+                let first = self.archive.point(recovery.point).await?;
+                if first.replaces != replaced {
                     return Err(refused(format!(
                         "this cluster was promoted without replacing {replaced}, and lacks its later \
                          records"
                     )));
                 }
-                self.fence(source, &meta, &newest).await.map(|_| true)
+                self.fence(source, &meta, &newest).await?;
+                if last.number > first.parent {
+                    let text = format!(
+                        "this cluster continues point {}, and the source has points up to {}; save \
+                         their records with weir restore --archive and --as",
+                        first.parent, last.number
+                    );
+                    self.host.report(Event::Failed("continue the newest point", refused(text)));
+                }
+                Ok(true)
             }
             owner => Err(refused(format!(
                 "the cluster {owner} has taken over the source, and may serve as well; remove the \
@@ -564,6 +613,12 @@ async fn choose_in(
         Promotion::Exact => {
             let text = "the archive has no exact point; promote latest";
             newest.newest_exact.ok_or_else(|| refused(text))?.number
+        }
+        Promotion::Point(number) if number > newest.number => {
+            return Err(refused(format!(
+                "point {number} does not exist yet, and is promoted as soon as it does; correct or \
+                 remove promote unless you want that"
+            )));
         }
         Promotion::Point(number) => number,
     };

@@ -237,6 +237,11 @@ impl Archiver {
             }
             _ => (state, message),
         };
+        let message = match self.is_demoted && role == Role::Primary && !message.is_empty() {
+            true => format!("{message}; the demotion waits, and clients are still served"),
+            false => message,
+        };
+
         let source_cluster_id = tracker.source_cluster_id.clone().unwrap_or_default();
         Some(Status {
             state,

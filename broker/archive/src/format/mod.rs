@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `archive` | [`Root`] |
 //! | `standbys/CLUSTER` | the same, from the standby that has begun this copy; version 0.3.0 writes none |
+//! | `copies/CLUSTER` | the same, from each standby that copies points of that cluster; version 0.3.0 writes none |
 //! | `departures/TOKEN` | the same, from a cluster that has left after the point with this token; version 0.3.0 writes none |
 //! | `points/NUMBER` | [`Point`] |
 //! | `journals/NUMBER-RANDOM` | [`Piece`]s |
@@ -19,8 +20,8 @@ mod segment;
 
 pub use journal::{JOURNALS, JournalName, Piece, PiecePlace, StoredEntry};
 pub use point::{
-    GroupRecord, POINTS, Point, PointMark, ROOT, Root, STANDBYS, departure_key, point_key,
-    point_number, standby_key,
+    GroupRecord, POINTS, Point, PointMark, ROOT, Root, STANDBYS, copies_key, departure_key,
+    point_key, point_number, standby_key,
 };
 pub use segment::{Block, BlockPlace, Footer, SEGMENTS, SegmentWriter, segment_key, segment_of};
 
@@ -154,6 +155,7 @@ mod tests {
         let last = Point { token: 0xabc, ..Default::default() };
         assert_eq!(departure_key(&last), "departures/0000000000000abc");
         assert_eq!(standby_key("c"), "standbys/c");
+        assert_eq!(copies_key("c"), "copies/c");
     }
 
     #[test]

@@ -28,6 +28,11 @@ pub fn standby_key(cluster_id: &str) -> String {
     format!("{STANDBYS}/{cluster_id}")
 }
 
+/// Key of the mark that a bucket has only copies of a cluster's points, so that a fence there stops nobody.
+pub fn copies_key(cluster_id: &str) -> String {
+    format!("copies/{cluster_id}")
+}
+
 /// Returns the key with which a cluster says that it writes nothing here after this point.
 pub fn departure_key(last: &Point) -> String {
     format!("departures/{:016x}", last.token)

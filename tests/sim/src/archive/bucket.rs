@@ -53,7 +53,7 @@ impl Bucket {
     }
 
     /// Adds the objects of another bucket whose keys are free.
-    pub(super) fn add_missing(&self, other: &Self) {
+    pub fn add_missing(&self, other: &Self) {
         let objects = &mut self.0.lock().objects;
         for (key, object) in &other.0.lock().objects {
             objects.entry(key.clone()).or_insert_with(|| object.clone());

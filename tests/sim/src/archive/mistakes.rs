@@ -5,7 +5,7 @@ use super::bucket::{Bucket, Inspection, at_once};
 use crate::{Faults, World};
 use std::collections::BTreeSet;
 use weir_archive::archiver::State;
-use weir_archive::format::{Point, ROOT, segment_key};
+use weir_archive::format::{POINTS, Point, segment_key};
 use weir_archive::{Archive, ArchiveError};
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
 
@@ -50,6 +50,28 @@ impl World {
         lost
     }
 
+    /// Lets the URL lead to the archive of another cluster. Returns its objects, and the own ones.
+    pub(crate) fn use_foreign_bucket(&mut self) -> (Bucket, Bucket) {
+        let other = World::new(self.seed, 1, 1).with_metadata(|meta| meta.cluster_id = "x".into());
+        let mut other = other.with_archive(self.archiving().settings.clone());
+        other.run(4_000, Faults::None);
+
+        self.prepare_loss();
+        let (foreign, own) = (other.bucket().copy(), self.bucket().copy());
+        self.replace_objects(&foreign);
+        (foreign, own)
+    }
+
+    /// Corrects the URL. Fails if the other cluster has lost an object, or has got a point.
+    pub(crate) fn leave_foreign_bucket(&mut self, foreign: &Bucket, own: &Bucket) {
+        assert_eq!(self.bucket().list(POINTS), foreign.list(POINTS));
+        for (key, _) in foreign.list("") {
+            assert!(self.bucket().agrees_with(foreign, &key), "{key} of the other cluster");
+        }
+        self.count("foreign bucket");
+        self.replace_objects(own);
+    }
+
     /// No cut may be under way: a person could not know which records it takes from the disks.
     fn prepare_loss(&mut self) -> LostObjects {
         self.cut_bucket(3_000);
@@ -76,13 +98,10 @@ impl World {
         LostObjects { kept }
     }
 
-    /// Puts objects back, unless the cluster has begun another archive meanwhile.
+    /// Puts objects back.
     pub(crate) fn put_back(&mut self, lost: &LostObjects) {
-        let root = self.bucket().get(ROOT, None);
-        if root.is_none() || root == lost.kept.get(ROOT, None) {
-            self.count("returned objects");
-            self.bucket().add_missing(&lost.kept);
-        }
+        self.count("returned objects");
+        self.bucket().add_missing(&lost.kept);
     }
 
     /// A replica with the last copy of archived records stays while the bucket is away. Its move
@@ -120,6 +139,11 @@ impl World {
             }
         }
         Ok(point)
+    }
+
+    /// Fails unless the bucket has all objects of its newest point.
+    pub fn check_restorable(&self) {
+        self.restorable_point().expect("a restore of the newest point");
     }
 
     /// Fails if the archive keeps saying that it is current while it could not restore.

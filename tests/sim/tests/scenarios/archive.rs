@@ -382,7 +382,7 @@ fn lost_journals_are_written_again() {
 
 #[test]
 fn any_single_lost_journal_is_noticed() {
-    for at in [0, 3, 8] {
+    for (at, restarts) in [(0, false), (3, false), (8, false), (3, true), (8, true)] {
         let limits = ArchiveLimits { rebase_ms: FOREVER_MS, ..Default::default() };
         let settings = Settings { limits, history_ms: FOREVER_MS, ..small_settings() };
         let mut world = World::new(1, 3, 3).with_archive(settings);
@@ -391,9 +391,51 @@ fn any_single_lost_journal_is_noticed() {
         let kept = world.bucket().copy();
         kept.remove(&kept.list("journals")[at].0);
         world.restore_bucket(&kept);
-        world.run(5_000, Faults::None);
+        world.brokers().into_iter().filter(|_| restarts).for_each(|id| world.stop(id, 100));
+        world.run(8_000, Faults::None);
         assert_eq!(world.archive_state(), Some(State::Current));
         world.check_archive_state();
+    }
+}
+
+#[test]
+fn the_last_objects_of_another_cluster_do_not_fence_this_one() {
+    let other = World::new(2, 1, 1).with_metadata(|meta| meta.cluster_id = "other".into());
+    let mut other = other.with_archive(small_settings());
+    other.run(4_000, Faults::None);
+    let without_root = other.bucket().copy();
+    without_root.remove(weir_archive::format::ROOT);
+
+    let mut world = archived(1, 3);
+    world.restore_bucket(&without_root);
+    world.run(6_000, Faults::None);
+    assert_eq!(world.archive_state(), Some(State::ArchiveInUse));
+
+    world.delete_all_objects();
+    world.finish();
+    world.await_whole_archive();
+}
+
+#[test]
+fn objects_that_are_put_back_into_an_emptied_bucket_stay_for_the_history() {
+    for delay_ms in [1_200, 2_000, 2_600, 6_000] {
+        let settings = Settings { history_ms: FOREVER_MS, ..small_settings() };
+        let mut world = World::new(1, 3, 3).with_archive(settings);
+        world.run(6_000, Faults::None);
+
+        // The number of the newest point is used again.
+        let kept = world.bucket().copy();
+        kept.remove(&kept.list("points").pop().unwrap().0);
+        world.delete_all_objects();
+        world.run(delay_ms, Faults::None);
+        world.bucket().add_missing(&kept);
+        world.run(10_000, Faults::None);
+
+        let present = world.bucket().list("");
+        for object @ (key, _) in &kept.list("") {
+            assert!(present.contains(object) && kept.agrees_with(&world.bucket(), key), "{key}");
+        }
+        world.await_whole_archive();
     }
 }
 
@@ -646,16 +688,28 @@ fn a_clone_deletes_nothing_in_the_full_bucket_of_its_original() {
 }
 
 #[test]
-fn an_emptied_bucket_is_filled_again() {
+fn an_empty_bucket_at_another_url_is_filled() {
     let mut world = archived(1, 3);
     world.run(4_000, Faults::None);
     world.cut_bucket(1_500);
     world.run(1_000, Faults::None);
 
     world.empty_bucket();
+    world.change_archive(|settings| settings.url = "memory://other".to_owned());
     world.run(8_000, Faults::None);
     assert_eq!(listed(&world)[0].extent.start, 0);
     finish(&mut world);
+}
+
+#[test]
+fn an_emptied_bucket_is_filled_again() {
+    let mut world = archived(1, 3);
+    world.run(4_000, Faults::None);
+
+    world.delete_all_objects();
+    world.finish();
+    world.await_whole_archive();
+    assert_eq!(listed(&world)[0].extent.start, 0);
 }
 
 #[test]

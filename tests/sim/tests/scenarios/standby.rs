@@ -2,7 +2,7 @@
 
 use super::*;
 use weir_archive::archiver::{Promotion, Role, Settings, State};
-use weir_archive::format::SEGMENTS;
+use weir_archive::format::{ROOT, SEGMENTS};
 use weir_core::archive::ArchiveLimits;
 use weir_sim::archive::{Bucket, StandbyBucket, small_settings};
 
@@ -83,6 +83,28 @@ fn a_switch_copies_again_what_the_standby_has_lost() {
 #[test]
 fn a_switch_replaces_the_truncated_copies_of_the_standby() {
     switch_after_damage(Bucket::truncate);
+}
+
+#[test]
+fn a_switch_in_one_bucket_waits_until_the_lost_segments_of_its_final_point_are_replaced() {
+    for delay_ms in [0, 20_000] {
+        let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Shared);
+        demote(&mut primary, &mut standby);
+        standby.run_beside(&mut primary, 2_000, Faults::None);
+
+        let kept = primary.bucket().copy();
+        kept.list(SEGMENTS).iter().for_each(|(key, _)| kept.remove(key));
+        standby.restore_bucket(&kept);
+        primary.restore_bucket(&kept);
+        standby.run_beside(&mut primary, delay_ms, Faults::None);
+        if delay_ms > 0 {
+            primary.await_whole_archive();
+        }
+
+        standby.promote(Promotion::Final, &primary);
+        standby.await_promotion(&mut primary);
+        standby.check_restorable();
+    }
 }
 
 #[test]
@@ -211,9 +233,12 @@ fn a_standby_copies_a_lost_journal_again() {
     let mut primary = World::new(1, 3, 3).with_archive(settings);
     let mut standby = primary.standby(100, 3, StandbyBucket::Own);
     standby.run_beside(&mut primary, 8_000, Faults::None);
+    let journals = standby.bucket().list("journals");
 
+    // The new controller has not copied them.
+    standby.brokers().into_iter().for_each(|id| standby.stop(id, 100));
+    standby.run_beside(&mut primary, 5_000, Faults::None);
     let kept = standby.bucket().copy();
-    let journals = kept.list("journals");
     let middle = &journals[journals.len() / 3..2 * journals.len() / 3];
     middle.iter().for_each(|(key, _)| kept.remove(key));
     standby.restore_bucket(&kept);
@@ -255,6 +280,53 @@ fn a_primary_whose_bucket_was_away_is_fenced_when_it_returns() {
     assert!(!confirms_publishes(&mut primary));
     standby.finish();
     standby.check_archive();
+}
+
+#[test]
+fn a_short_failure_of_the_source_promotes_no_outdated_copy() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    standby.set_source_away(true);
+    standby.run_beside(&mut primary, 5_000, Faults::None);
+    let newest = primary.archived_points().last().unwrap().number;
+
+    standby.promote(Promotion::Latest, &primary);
+    standby.run_beside(&mut primary, 4 * small_settings().interval_ms, Faults::None);
+    standby.set_source_away(false);
+    standby.await_promotion(&mut primary);
+    assert!(standby.archived_points()[0].parent >= newest);
+}
+
+#[test]
+fn the_points_of_its_predecessor_do_not_fence_a_promoted_cluster() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    let older = standby.bucket().copy();
+    standby.promote(Promotion::Exact, &primary);
+    standby.await_promotion(&mut primary);
+    standby.start_clients(&mut primary);
+    standby.run(4_000, Faults::None);
+
+    let whole = standby.bucket().copy();
+    standby.restore_bucket(&older);
+    standby.run(6_000, Faults::None);
+    assert_eq!(standby.archive_state(), Some(State::BucketUnsuitable));
+    assert!(confirms_publishes(&mut standby));
+
+    standby.bucket().add_missing(&whole);
+    standby.await_whole_archive();
+}
+
+#[test]
+fn a_promotion_in_a_bucket_without_its_root_keeps_the_archive() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    standby.bucket().remove(ROOT);
+    standby.promote(Promotion::Exact, &primary);
+    standby.await_promotion(&mut primary);
+    standby.start_clients(&mut primary);
+    standby.finish();
+    standby.check_archive();
+
+    let id = |world: &mut World| world.archived_points().last().unwrap().archive;
+    assert_eq!(id(&mut standby), id(&mut primary));
 }
 
 #[test]
@@ -333,7 +405,10 @@ fn a_partition_that_lists_only_segments_of_an_earlier_archive_is_recovered_from_
     lost.run(1_000, Faults::None);
 
     lost.empty_bucket();
-    lost.change_archive(|settings| settings.limits = Default::default());
+    lost.change_archive(|settings| {
+        settings.url = "memory://other".to_owned();
+        settings.limits = Default::default();
+    });
     lost.run(4_000, Faults::None);
     assert_eq!(lost.bucket().list("segments"), []);
     lost.destroy();

@@ -555,6 +555,15 @@ groups:
           summary: "Weir operator has no leader"
           description: "No replica of the operator has held the lease for five minutes. Changes of resources are not applied."
           runbook_url: docs/runbook.md#weiroperatornotreconciling
+      - alert: WeirUninstallUnfinished
+        expr: max by (namespace) (weir_operator_uninstalling) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Weir's uninstallation has not finished"
+          description: "The Job of helm uninstall in {{ $labels.namespace }} has failed or cannot run. Helm may refuse upgrades."
+          runbook_url: docs/runbook.md#weiruninstallunfinished
       - alert: WeirBackupTooOld
         expr: >-
           (time() - max by (namespace) (kube_cronjob_status_last_successful_time{cronjob="weir-backup"} or kube_cronjob_created{cronjob="weir-backup"})

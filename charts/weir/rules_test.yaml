@@ -517,6 +517,22 @@ tests:
               summary: "Weir operator has no leader"
               description: "No replica of the operator has held the lease for five minutes. Changes of resources are not applied."
               runbook_url: docs/runbook.md#weiroperatornotreconciling
+  # an uninstallation fails, and its Job is deleted later
+  - interval: 1m
+    input_series:
+      - {series: 'weir_operator_uninstalling{namespace="weir", pod="a"}', values: '0 1x9 0x5'}
+      - {series: 'weir_operator_uninstalling{namespace="weir", pod="b"}', values: '0 1x9 0x5'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: WeirUninstallUnfinished}
+      - eval_time: 4m
+        alertname: WeirUninstallUnfinished
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: weir}
+            exp_annotations:
+              summary: "Weir's uninstallation has not finished"
+              description: "The Job of helm uninstall in weir has failed or cannot run. Helm may refuse upgrades."
+              runbook_url: docs/runbook.md#weiruninstallunfinished
+      - {eval_time: 12m, alertname: WeirUninstallUnfinished}
   # no replica of the operator exists
   - interval: 1m
     input_series:

@@ -142,6 +142,11 @@ pub(crate) async fn run<C: Parser>(
     Plugin { flags, command }: Plugin,
     weir: impl AsyncFnOnce(C, Connection) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
+    use PluginCommand::{Replace, Restart, Status, SupportBundle};
+    if matches!(command, Status | SupportBundle { .. } | Replace(_) | Restart(_)) {
+        objects::check_cluster_is_meant(&flags).await?;
+    }
+
     let account = Account::find(flags).await?;
     match command {
         PluginCommand::Status => status::status(&account.flags).await,

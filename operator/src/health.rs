@@ -79,6 +79,7 @@ pub struct Health {
     running: IntGaugeVec,
     leader: IntGauge,
     ready: IntGauge,
+    uninstalling: IntGauge,
     resources: IntGaugeVec,
     waiting: IntGaugeVec,
     hibernated: IntGaugeVec,
@@ -139,6 +140,8 @@ impl Default for Health {
             .expect("a valid name");
         let ready =
             IntGauge::new("weir_operator_ready", "1 while /readyz succeeds").expect("a valid name");
+        let help = "1 while the Job of an uninstallation exists";
+        let uninstalling = IntGauge::new("weir_operator_uninstalling", help).expect("a valid name");
         let mut descriptions = Vec::new();
         let mut register = |metric: Box<dyn Collector>| {
             let kind = format!("{:?}", metric.collect()[0].get_field_type()).to_lowercase();
@@ -147,6 +150,7 @@ impl Default for Health {
         };
         register(Box::new(leader.clone()));
         register(Box::new(ready.clone()));
+        register(Box::new(uninstalling.clone()));
         register(Box::new(reconcile_seconds.clone()));
         register(Box::new(running.clone()));
         register(Box::new(reconciles.clone()));
@@ -168,6 +172,7 @@ impl Default for Health {
             running,
             leader,
             ready,
+            uninstalling,
             resources,
             waiting,
             hibernated,
@@ -243,6 +248,11 @@ impl Health {
     /// Records a response of the API server.
     pub fn has_reached(&self, now: Instant) {
         *self.reached.lock() = Some(now);
+    }
+
+    /// Records whether the Job of an uninstallation exists.
+    pub fn set_uninstalling(&self, has_job: bool) {
+        self.uninstalling.set(i64::from(has_job));
     }
 
     /// Returns true while this replica holds the lease.

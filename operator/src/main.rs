@@ -58,7 +58,8 @@ struct Options {
     /// and exit.
     #[arg(long, value_parser = names::part)]
     retire: Option<String>,
-    /// With `--retire`: the Job that runs it. A Deployment that is newer than the Job is kept.
+    /// The Job that runs `--retire`. That keeps a Deployment which is newer than the Job. A running
+    /// operator reports whether the Job exists.
     #[arg(long, env = "WEIR_RETIRE_JOB", value_parser = names::part)]
     retire_job: Option<String>,
     /// With `--retire`: keep the operator unless this StreamCluster has the annotation
@@ -159,6 +160,10 @@ async fn run(options: Options) -> anyhow::Result<()> {
     let health = Arc::<Health>::default();
     tokio::spawn(serve::health(listener, health.clone(), serve::REQUEST_TIMEOUT));
     tokio::spawn(health::probe_api_server(client.clone(), health.clone()));
+    if let Some(job) = options.retire_job.clone() {
+        let jobs = Api::namespaced(client.clone(), &options.namespace);
+        tokio::spawn(retire::report_job(jobs, job, health.clone()));
+    }
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let stop = async move {

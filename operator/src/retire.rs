@@ -6,6 +6,7 @@
 //! protection refuses would stop halfway. Both are refused before anything changes.
 
 use crate::declared::Declared;
+use crate::health::Health;
 use crate::watched::Namespaces;
 use anyhow::{anyhow, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -13,12 +14,16 @@ use k8s_openapi::api::batch::v1::Job;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::json;
+use std::sync::Arc;
 use std::time::Duration;
 use weir_crds::access::{AccessPolicy, StreamUser};
 use weir_crds::{Exchange, QueuePolicy, StreamCluster, Subscription, Topic};
 
 /// How long to wait for the end of the operator's pods, in seconds.
 const WAIT_SECONDS: u32 = 90;
+
+/// Interval at which a running operator looks for the Job.
+const JOB_CHECK_INTERVAL: Duration = Duration::from_secs(20);
 
 /// Annotation with which the chart's deletion protection admits a deletion.
 const ALLOW_DELETION: &str = "weir.dev/allow-deletion";
@@ -75,6 +80,16 @@ pub async fn retire(
         tracing::warn!(%error, "the operator stays scaled to zero");
     }
     retired
+}
+
+/// Reports the Job of an uninstallation, and never returns. One that succeeds ends this process first.
+pub async fn report_job(jobs: Api<Job>, name: String, health: Arc<Health>) {
+    loop {
+        if let Ok(Ok(job)) = tokio::time::timeout(JOB_CHECK_INTERVAL, jobs.get_opt(&name)).await {
+            health.set_uninstalling(job.is_some());
+        }
+        tokio::time::sleep(JOB_CHECK_INTERVAL).await;
+    }
 }
 
 /// Refuses a Deployment that was created after the request. The chart cannot name the uid, because

@@ -6802,6 +6802,8 @@ spec:
               value: "info"
             - name: WEIR_DUAL_STACK
               value: "true"
+            - name: WEIR_RETIRE_JOB
+              value: weir-retire
           ports:
             - {name: metrics, containerPort: 9464}
           livenessProbe:
@@ -7429,6 +7431,15 @@ spec:
             summary: "Weir operator has no leader"
             description: "No replica of the operator has held the lease for five minutes. Changes of resources are not applied."
             runbook_url: https://runbook.example/weir#weiroperatornotreconciling
+        - alert: WeirUninstallUnfinished
+          expr: max by (namespace) (weir_operator_uninstalling) > 0
+          for: 3m
+          labels:
+            severity: warning
+          annotations:
+            summary: "Weir's uninstallation has not finished"
+            description: "The Job of helm uninstall in {{ $labels.namespace }} has failed or cannot run. Helm may refuse upgrades."
+            runbook_url: https://runbook.example/weir#weiruninstallunfinished
         - alert: WeirBackupTooOld
           expr: >-
             (time() - max by (namespace) (kube_cronjob_status_last_successful_time{cronjob="weir-backup"} or kube_cronjob_created{cronjob="weir-backup"})
@@ -7665,6 +7676,8 @@ spec:
             value: info
           - name: WEIR_DUAL_STACK
             value: "true"
+          - name: WEIR_RETIRE_JOB
+            value: weir-retire
 ---
 # Source: weir/templates/retire.yaml
 # Before `helm uninstall` takes the operator away, its finalizers come off: nobody would be left to carry them out.

@@ -64,6 +64,10 @@ env:
   {{- end }}
   - name: WEIR_DUAL_STACK
     value: "true"
+  {{- if include "weir.hasHooks" . }}
+  - name: WEIR_RETIRE_JOB
+    value: {{ include "weir.hookName" (dict "root" . "name" "retire") }}
+  {{- end }}
   {{- with include "weir.watched" . | fromYamlArray }}
   - name: WEIR_WATCH_NAMESPACES
     value: {{ join "," . | quote }}

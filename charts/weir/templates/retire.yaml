@@ -2,8 +2,8 @@
 {{- $annotations := dict "helm.sh/hook" "pre-delete" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $_ := set $annotations "helm.sh/hook-output-log-policy" "hook-failed" }}
 {{- $operator := include "weir.operator" . }}
-{{- /* Variables, because the image of an earlier version would refuse these flags. */}}
-{{- $env := list (dict "name" "WEIR_RETIRE_JOB" "value" (include "weir.hookName" (dict "root" $ "name" "retire"))) }}
+{{- /* A variable, because the image of an earlier version would refuse the flag. */}}
+{{- $env := list }}
 {{- if and .Values.deletionProtection .Values.cluster.create (ne (get (.Values.commonAnnotations | default dict) "helm.sh/resource-policy") "keep") }}
 {{- $env = append $env (dict "name" "WEIR_PROTECTED_CLUSTER" "value" "default") }}
 {{- end }}

@@ -112,6 +112,20 @@ async fn cluster(flags: &Flags) -> anyhow::Result<Value> {
     anyhow::bail!("there is no StreamCluster {namespace}/{wanted}; set --cluster to one of [{all}]")
 }
 
+/// Refuses `--namespace` in place of `--cluster`, if that namespace has a cluster which may be meant.
+pub(super) async fn check_cluster_is_meant(flags: &Flags) -> anyhow::Result<()> {
+    let is_named = std::env::args_os().any(|word| word.to_string_lossy().starts_with("--cluster"));
+    let other = flags.namespace.as_ref().filter(|other| !is_named && **other != flags.cluster.0);
+    let Some(namespace) = other else { return Ok(()) };
+
+    let found = get(flags, &format!("streamclusters.weir.dev -n {namespace}")).await;
+    let Some(cluster) = found.unwrap_or_default().pop() else { return Ok(()) };
+    Err(crate::usage(format!(
+        "--namespace does not choose the cluster; use --cluster {namespace}/{}",
+        name(&cluster)
+    )))
+}
+
 impl Objects {
     /// Fails only if the StreamCluster cannot be read.
     pub(super) async fn read(flags: &Flags) -> anyhow::Result<Self> {

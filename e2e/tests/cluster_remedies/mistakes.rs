@@ -57,6 +57,37 @@ async fn mistakes_in_the_spec_cost_no_good_pod_while_a_broker_stalls() -> anyhow
     Ok(())
 }
 
+/// Drill: WeirUninstallUnfinished
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-cluster-remedies"]
+async fn mistakes_in_an_uninstallation_cost_no_pod_while_a_broker_stalls() -> anyhow::Result<()> {
+    let (_turn, k) = exclusive().await?;
+    let spec = json!({"brokers": 3, "probes": patient_probes()});
+    let cluster = Cluster::start(&k, "kept", spec).await?;
+    let alerts = Alerts::watch(&cluster).await?;
+    let pods = cluster.pod_uids().await?;
+
+    // The hook needs the operator's node.
+    kubectl("cordon node-0").await?;
+    ensure!(shell("helm uninstall weir -n weir --timeout 10s").await.is_err(), "the hook has run");
+    signal_in_pod(&pods[1], "weir-broker", Signal::STOP)?;
+    alerts.count_is("WeirUninstallUnfinished", 1).await?;
+    tokio::time::sleep(STALL).await;
+    signal_in_pod(&pods[1], "weir-broker", Signal::CONT)?;
+
+    let remedy = runbook("WeirUninstallUnfinished");
+    shell(&remedy.command("kubectl -n weir describe")).await?;
+    shell(&remedy.command("kubectl -n weir delete")).await?;
+    kubectl("uncordon node-0").await?;
+    let last = "$(helm history weir -n weir -o json | jq '.[-1].revision')";
+    shell(&remedy.command("helm rollback").replace("REVISION", last)).await?;
+
+    k.install(None, &[])?;
+    cluster.recovers().await?;
+    assert_eq!(cluster.pod_uids().await?, pods);
+    alerts.count_is("WeirUninstallUnfinished", 0).await
+}
+
 /// Drill: WeirCriticalFinding; WeirWarningFinding
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-cluster-remedies"]

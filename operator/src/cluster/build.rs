@@ -11,12 +11,8 @@ use super::names::{
 use super::network;
 use super::plan::Wanted;
 use super::seen::Seen;
-use super::storage::SetStep;
 use crate::context::Settings;
-use k8s_openapi::api::apps::v1::{
-    StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
-    StatefulSetUpdateStrategy,
-};
+use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdateStrategy};
 use k8s_openapi::api::core::v1::{
     Affinity, Capabilities, ConfigMap, ConfigMapVolumeSource, Container, ContainerPort, EnvVar,
     EnvVarSource, HTTPGetAction, KeyToPath, ObjectFieldSelector, PersistentVolumeClaim,
@@ -31,9 +27,9 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use std::collections::BTreeMap;
+use weir_crds::StreamCluster;
 use weir_crds::cluster::probes::{READINESS, Timing};
 use weir_crds::cluster::{LogFormat, WhenUnsatisfiable};
-use weir_crds::{DeletionPolicy, StreamCluster};
 use weir_proto::log_filter;
 
 /// Node label of the failure domain if the spec does not set one.
@@ -146,10 +142,6 @@ fn stateful_set(
     wanted: &Wanted,
     settings: &Settings,
 ) -> StatefulSetSpec {
-    let when_deleted = match cluster.spec.deletion_policy {
-        DeletionPolicy::Delete if wanted.set == SetStep::Apply => "Delete",
-        DeletionPolicy::Delete | DeletionPolicy::Retain => "Retain",
-    };
     StatefulSetSpec {
         service_name: Some(names.headless()),
         replicas: Some(wanted.running.unwrap_or(wanted.pods)),
@@ -162,12 +154,7 @@ fn stateful_set(
             ..Default::default()
         }),
         // Kubernetes would delete claims whoever scales, so the operator deletes them itself
-        persistent_volume_claim_retention_policy: Some(
-            StatefulSetPersistentVolumeClaimRetentionPolicy {
-                when_deleted: Some(when_deleted.to_owned()),
-                when_scaled: Some("Retain".to_owned()),
-            },
-        ),
+        persistent_volume_claim_retention_policy: Some(super::retention::retain_always()),
         revision_history_limit: Some(3),
         template: PodTemplateSpec {
             metadata: Some(ObjectMeta { labels: Some(names.labels()), ..Default::default() }),
@@ -453,7 +440,7 @@ pub(super) mod tests {
             cluster_id: "c1".to_owned(),
             replaced_cluster: None,
             template_storage,
-            set: SetStep::Apply,
+            set: crate::cluster::SetStep::Apply,
             disruption,
             exempt: None,
         };

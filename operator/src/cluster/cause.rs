@@ -11,10 +11,9 @@ fn cause(reason: Reason, message: String) -> Option<Blocked> {
 
 /// Returns the uids of the objects whose events may have a cause: at most one of each kind, and
 /// none in a healthy cluster.
-pub(super) fn suspects(seen: &Seen) -> Vec<String> {
-    let wanted = seen.pods_wanted.unwrap_or_default() as usize;
-    let lacks_object = seen.pods.len().min(seen.claims.len()) < wanted;
-    let set = seen.set.as_ref().filter(|_| lacks_object).and_then(|set| set.uid.clone());
+pub(super) fn suspects(names: &Names, seen: &Seen) -> Vec<String> {
+    let set =
+        seen.set.as_ref().filter(|_| seen.lacks_object(names)).and_then(|set| set.uid.clone());
     let unbound = seen.claims.iter().find(|claim| claim.is_pending);
     let growing = seen.claims.iter().find(|claim| claim.is_growing());
     let claims = unbound.into_iter().chain(growing).map(|claim| claim.uid.clone());
@@ -132,7 +131,7 @@ mod tests {
     /// Returns reason and message. The last event of each suspect is a warning with its uid.
     fn found(pod: Option<PodSeen>, claim: Option<ClaimSeen>) -> String {
         let mut seen = seen(pod, claim);
-        for uid in suspects(&seen) {
+        for uid in suspects(&Names::new("shop", "a"), &seen) {
             let event = EventSeen { is_warning: true, message: format!("event of {uid}") };
             seen.events.insert(uid, event);
         }
@@ -205,6 +204,6 @@ mod tests {
     fn a_healthy_cluster_has_no_cause_and_needs_no_events() {
         let ready = || Some(pod(json!({"conditions": [{"type": "Ready", "status": "True"}]})));
         assert_eq!(found(ready(), bound()), "");
-        assert!(suspects(&seen(ready(), bound())).is_empty());
+        assert!(suspects(&Names::new("shop", "a"), &seen(ready(), bound())).is_empty());
     }
 }

@@ -18,7 +18,7 @@ pub enum Step {
     Discard(ClaimSeen),
     /// Deletes the claim. Kubernetes keeps it until no pod uses it.
     Delete(ClaimSeen),
-    /// Deletes the pod of a claim that is given up.
+    /// Deletes the pod of a claim that is given up, or of a broker that has left.
     Release(PodSeen),
 }
 

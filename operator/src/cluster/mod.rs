@@ -25,7 +25,9 @@ pub mod plan;
 mod queue;
 mod recovery;
 mod redundancy;
+mod reminder;
 mod repair;
+pub mod retention;
 pub mod security;
 pub mod seen;
 pub mod status;
@@ -102,8 +104,8 @@ async fn reconcile_once(
     let security = Security::read(&context, &cluster, &names).await;
     if cluster.spec.paused || security.is_err() {
         // the StatefulSet is not applied then, and a pause is when administrators scale it
-        if let Err(error) = volumes::retain_when_scaled(&context, &names).await {
-            tracing::warn!(%error, "scaling the StatefulSet down may delete volumes; retrying");
+        if let Err(error) = retention::correct(&context, &cluster, &names).await {
+            tracing::warn!(%error, "Kubernetes may delete volumes by mistake; retrying");
         }
         if let Err(error) = exemption::withdraw(&context, &names).await {
             tracing::warn!(%error, "the PodDisruptionBudget may leave out a pod; retrying");
@@ -127,6 +129,14 @@ async fn reconcile_once(
     let seen = observe(&context, &cluster, &names).await?;
     let mut plan = plan::plan(&security.cluster, &names, &seen, Timestamp::now());
     security.report_archive(&seen, &mut plan);
+    // before the steps that can fail
+    if !retention::is_correct(&cluster, &seen)
+        && let Err(error) = retention::correct(&context, &cluster, &names).await
+    {
+        let text =
+            format!("applying spec.deletionPolicy to the claims: {}", apply::explain(&error));
+        plan.report_blocked(Reason::ApplyFailed, &text);
+    }
     let executed = execute_plan(&context, &cluster, &names, &security, &seen, &mut plan).await;
     // the status is written even if a step has failed
     if let Err(error) = &executed {
@@ -221,6 +231,7 @@ async fn execute_plan(
         apply_set(context, seen, &children, plan).await?;
         renewed = volumes::renew_template(context, cluster, names, seen, &plan.wanted.set).await;
     }
+    reminder::remind(context, names, seen).await;
     // a volume that cannot grow must not block the other steps
     let grown = volumes::grow(context, cluster, names, &seen.claims).await;
     if let Ok(Some(refusal)) = &grown {
@@ -438,6 +449,9 @@ async fn report_halt(
     let before = own_status(cluster);
     let mut status =
         StreamClusterStatus { observed_generation: cluster.metadata.generation, ..rest };
+    if !matches!(observation, Observation::Brokers(_)) {
+        (status.leaderless, status.under_replicated) = (None, None);
+    }
     let generation = cluster.metadata.generation;
     let now = Timestamp::now();
     status.conditions = merge_known(&before.conditions, updates, generation, now);

@@ -35,6 +35,8 @@ pub(super) const FILES_ANNOTATION: &str = "weir.dev/files";
 pub const ACCESS_ANNOTATION: &str = "weir.dev/archive-access";
 /// Annotation of a pod with the id of the lost cluster in whose place its cluster was formed.
 pub(super) const REPLACED_ANNOTATION: &str = "weir.dev/replaced-cluster";
+/// Annotation of the StatefulSet that changes while it lacks a pod.
+pub(super) const REMINDER_ANNOTATION: &str = "weir.dev/reminder";
 /// Annotation of a volume claim whose broker a scale-down removes, with the id of its cluster.
 pub(super) const REMOVED_ANNOTATION: &str = "weir.dev/removed-from";
 /// Annotation of a volume claim whose broker is being replaced.

@@ -116,7 +116,7 @@ pub(super) async fn observe(
     if outage::is_large(&seen) && seen.pods.iter().any(|pod| !pod.ready || pod.terminating) {
         seen.cordoned = exemption::cordoned_nodes(context).await;
     }
-    for uid in cause::suspects(&seen) {
+    for uid in cause::suspects(names, &seen) {
         let event = last_event(context, names, &uid).await;
         seen.events.extend(event.map(|event| (uid, event)));
     }

@@ -24,10 +24,10 @@ pub use super::seen::BROKEN_AFTER_SECONDS;
 use self::conditions::{conditions, explain};
 use self::disruption::{disruption, exemption};
 use self::health::Health;
-use self::membership::{drain_replaced, known_brokers, racks, scale};
+use self::membership::{drain_replaced, known_brokers, racks, scale, surplus_pods};
 use self::roll::{lacks_only_excused, roll};
 use super::balance;
-use super::claims::{self, Claims};
+use super::claims::{self, Claims, Step};
 use super::kstatus::Outlook;
 use super::names::Names;
 use super::network::external_addresses;
@@ -49,12 +49,14 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let snapshot = seen.snapshot.as_deref();
     let cluster_id = snapshot.map_or(known_id, |s| s.metadata.cluster_id.clone());
     let forms_anew = recovery::forms_anew(cluster, seen, &cluster_id);
+    let forms_with_fewer = recovery::forms_with_fewer(spec.brokers, seen, &cluster_id, now);
     let had = seen.pods_wanted.unwrap_or(spec.brokers);
     let mut repair = repair::plan(spec, names, seen, now);
     let brokers = spec.brokers + i32::from(repair.has_spare);
     let mut calls = Vec::new();
     let pods = match snapshot {
         Some(snapshot) => scale(brokers, had, names, snapshot, &mut calls),
+        None if forms_with_fewer => spec.brokers,
         // no cluster is known, but one may have been formed: pods may be added, but not removed
         None if cluster_id.is_empty() => spec.brokers.max(had).max(claims::retained(seen)),
         // a cluster forms only if each of its peers has a pod
@@ -69,6 +71,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     claims.steps.extend(storage::marks(&spec.storage, seen));
     claims.steps.extend(lost.steps);
     claims.steps.append(&mut repair.steps);
+    claims.steps.extend(surplus_pods(pods, names, seen).into_iter().map(Step::Release));
     for ordinal in &claims.occupied {
         calls.retain(|call| *call != AdminCall::Add(names.broker(*ordinal)));
     }
@@ -80,6 +83,8 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
         cluster_id: if forms_anew { String::new() } else { cluster_id.clone() },
         replaced_cluster: if forms_anew {
             Some(cluster_id.clone())
+        } else if forms_with_fewer {
+            Some(format!("unformed-{}", cluster.metadata.generation.unwrap_or_default()))
         } else {
             seen.replaced_cluster.clone()
         },
@@ -117,7 +122,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let rebuilt = rebuilt.unwrap_or_default();
     let recovery_obstacle = recovery::obstacle(cluster, seen, &cluster_id);
     let moving = snapshot.map(|s| moves(s, names)).unwrap_or_default();
-    let mut conditions = conditions(&health, spec.brokers, seen, &moving, &roll);
+    let mut conditions = conditions(&health, brokers, seen, &moving, &roll);
     let cause = cause::first(names, seen, pods).or_else(|| cause::terminating(seen, now));
     cause.iter().for_each(|cause| explain(&mut conditions, cause));
     let unreachable = conditions.iter_mut().find(|c| c.reason == Reason::Unreachable);

@@ -7,8 +7,9 @@
 
 use super::build::Children;
 use super::names::REPLACED_ANNOTATION;
-use super::seen::Seen;
+use super::seen::{BROKEN_AFTER_SECONDS, PodSeen, Seen};
 use super::status::listed;
+use k8s_openapi::jiff::Timestamp;
 use weir_crds::StreamCluster;
 
 /// Returns the id of the cluster whose archive the known one has found at its URL.
@@ -36,6 +37,19 @@ fn has_begun(seen: &Seen, known_id: &str) -> bool {
 /// Returns true if the brokers may form a new cluster in place of the known one.
 pub(super) fn forms_anew(cluster: &StreamCluster, seen: &Seen, known_id: &str) -> bool {
     is_asked(cluster, seen, known_id) && (is_silent(seen) || has_begun(seen, known_id))
+}
+
+/// Returns true if a new cluster cannot form because some of its pods do not start, and the spec now
+/// asks for fewer. A running broker that is silent has never belonged to a cluster.
+pub(super) fn forms_with_fewer(brokers: i32, seen: &Seen, known_id: &str, now: Timestamp) -> bool {
+    let Some(had) = seen.pods_wanted.filter(|had| known_id.is_empty() && *had > brokers) else {
+        return false;
+    };
+
+    let running = Vec::from_iter(seen.pods.iter().filter(|pod| !pod.is_pending));
+    let has_waited =
+        |pod: &&PodSeen| pod.fault.is_none() && pod.unready_seconds(now) > BROKEN_AFTER_SECONDS;
+    is_silent(seen) && (running.len() as i32) < had && running.iter().any(has_waited)
 }
 
 /// Explains the silence of brokers that may have lost all volumes.
@@ -66,7 +80,7 @@ pub(super) fn obstacle(cluster: &StreamCluster, seen: &Seen, known_id: &str) -> 
     })
 }
 
-/// Records the replaced cluster in the pods' template. Brokers read the id only when they start, so
+/// Records the replaced cluster in the pods' template. Brokers read its id and their peers only when they start, so
 /// the waiting pods must become outdated. The record stays, because its removal would roll the pods.
 pub(super) fn mark_pods(children: &mut Children, replaced_cluster: Option<&str>) {
     let Some(id) = replaced_cluster else { return };

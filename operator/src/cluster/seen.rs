@@ -5,6 +5,7 @@ use super::names::{
     OUTDATED_ANNOTATION, REMOVED_ANNOTATION, REPLACED_ANNOTATION, REPLACEMENT_ANNOTATION,
     STORAGE_ANNOTATION,
 };
+use super::retention::ClaimOwner;
 use crate::brokers::ClusterSnapshot;
 use crate::reason::Blocked;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -93,6 +94,8 @@ pub struct ClaimSeen {
     pub metadata: Metadata,
     /// The claim is being deleted.
     pub terminating: bool,
+    /// What Kubernetes deletes it with.
+    pub owner: ClaimOwner,
     /// Storage class, which Kubernetes fills in if it has a default.
     pub class: Option<String>,
     /// The claim has a volume.
@@ -205,6 +208,14 @@ impl Seen {
     /// Returns the pod of a broker.
     pub fn pod(&self, name: &str) -> Option<&PodSeen> {
         self.pods.iter().find(|pod| pod.name == name)
+    }
+
+    /// Returns true if the StatefulSet has yet to create a pod or a claim.
+    pub fn lacks_object(&self, names: &Names) -> bool {
+        (0..self.pods_wanted.unwrap_or_default()).any(|ordinal| {
+            self.pod(&names.broker(ordinal)).is_none()
+                || self.claims.iter().all(|claim| claim.ordinal != ordinal)
+        })
     }
 
     /// Returns true if the pod of a broker is ready, and is not being deleted.
@@ -322,6 +333,7 @@ impl ClaimSeen {
                 annotations: claim.annotations().clone(),
             },
             terminating: claim.metadata.deletion_timestamp.is_some(),
+            owner: ClaimOwner::of(claim),
             class: spec.storage_class_name,
             is_bound: status.phase.as_deref() == Some("Bound"),
             is_pending,

@@ -7,7 +7,7 @@ use super::seen::{ClaimSeen, PodSeen, Seen};
 use super::storage::SetStep;
 use super::{ClusterError, claim_metadata, kube};
 use crate::apply;
-use crate::context::{Context, MANAGER};
+use crate::context::Context;
 use crate::reason::Reason;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
@@ -196,20 +196,6 @@ async fn delete_claim(
         Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => Ok(()),
         Err(error) => Err(kube("deleting a volume claim")(error)),
     }
-}
-
-/// Corrects a StatefulSet that lets Kubernetes delete the claims of the pods that it removes. The
-/// field is not part of the template, so no pod is replaced.
-pub(super) async fn retain_when_scaled(context: &Context, names: &Names) -> kube::Result<()> {
-    let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &names.namespace);
-    let set = sets.get_opt(&names.stateful_set()).await?;
-    let policy = set.and_then(|set| set.spec?.persistent_volume_claim_retention_policy);
-    if policy.and_then(|policy| policy.when_scaled).as_deref() != Some("Delete") {
-        return Ok(());
-    }
-    let patch = json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenScaled": "Retain"}}});
-    let parameters = PatchParams { field_manager: Some(MANAGER.to_owned()), ..Default::default() };
-    sets.patch(&names.stateful_set(), &parameters, &Patch::Merge(patch)).await.map(drop)
 }
 
 /// Deletes a pod if it is unchanged, so that Kubernetes creates it again from the newest template.

@@ -151,3 +151,58 @@ async fn claims_that_no_scale_down_of_this_cluster_has_marked_are_kept() {
         assert_eq!(world.server.get(&format!("{CLAIM}{ordinal}")), Some(object));
     }
 }
+
+#[tokio::test]
+async fn claims_are_deleted_only_with_a_cluster_that_asks_for_it_also_without_pods_and_in_a_pause()
+{
+    for field in ["hibernated", "paused"] {
+        let mut world = with_brokers(3).await;
+        world.may_be_stopped = true;
+        let owners = |ordinal: usize| {
+            let claim = world.server.get(&format!("{CLAIM}{ordinal}")).unwrap();
+            let all = claim["metadata"]["ownerReferences"].as_array().cloned().unwrap_or_default();
+            Vec::from_iter(all.iter().map(|owner| owner["kind"].as_str().unwrap().to_owned()))
+        };
+
+        let owner = |kind| json!({"apiVersion": "v1", "kind": kind, "name": "a", "uid": kind});
+        let policy = json!({"whenDeleted": "Delete", "whenScaled": "Retain"});
+        world.server.change_spec(SET, "persistentVolumeClaimRetentionPolicy", policy);
+        world.server.change_spec(CLUSTER, "deletionPolicy", json!("Delete"));
+        let kept = claim(7, world.server.next_version());
+        world.server.change(|objects| {
+            objects.insert(format!("{CLAIM}7"), kept);
+            objects.get_mut(&format!("{CLAIM}1")).unwrap()["metadata"]["ownerReferences"] =
+                json!([owner("StatefulSet"), owner("Backup")]);
+        });
+        run(&world, 3).await;
+        world.server.change_spec(CLUSTER, field, json!(true));
+        run(&world, 8).await;
+
+        let set = world.server.get(SET).unwrap();
+        assert_eq!(set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"], "Retain");
+        assert_eq!(
+            [0, 1, 7].map(owners),
+            [&["StreamCluster"][..], &["Backup", "StreamCluster"], &[]]
+        );
+
+        world.server.change_spec(CLUSTER, "deletionPolicy", json!("Retain"));
+        run(&world, 1).await;
+        assert_eq!([0, 1].map(owners), [&[][..], &["Backup"]], "{field}");
+    }
+}
+
+#[tokio::test]
+async fn the_pod_of_a_removed_broker_does_not_keep_the_place_of_a_missing_one() {
+    let world = with_brokers(3).await;
+    let [missing, surplus] = [1, 5].map(|ordinal| format!("{PODS}{ordinal}"));
+    world.server.change(|objects| {
+        let mut pod = objects.remove(&missing).unwrap();
+        pod["metadata"]["name"] = json!(surplus.rsplit('/').next());
+        objects.insert(surplus.clone(), pod);
+    });
+
+    let _ = world.reconcile(0).await;
+    let pod = world.server.get(&surplus);
+    assert!(pod.is_none_or(|pod| pod["metadata"]["deletionTimestamp"].is_string()));
+    assert!([0, 2].iter().all(|at| world.server.get(&format!("{PODS}{at}")).is_some()));
+}

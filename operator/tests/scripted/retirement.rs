@@ -4,7 +4,9 @@ use crate::api::Server;
 use crate::world::CLUSTER;
 use serde_json::{Value, json};
 use std::future::pending;
-use weir_operator::retire::{Refusal, Request, retire};
+use std::sync::Arc;
+use weir_operator::health::Health;
+use weir_operator::retire::{Refusal, Request, report_job, retire};
 
 pub(crate) const REQUEST: Request<'static> =
     Request { namespace: "shop", deployment: "operator", job: None, protected_cluster: None };
@@ -75,4 +77,19 @@ async fn the_operator_gets_its_replicas_back_if_the_hook_is_terminated() {
     let stop = async { assert_eq!(deployment()["spec"]["replicas"], 0) };
     assert!(retire(server.client(), REQUEST, &Default::default(), stop).await.is_err());
     assert_eq!(deployment()["spec"]["replicas"], 2);
+}
+
+#[tokio::test]
+async fn a_running_operator_reports_the_job_of_an_uninstallation() {
+    let server = with_operator((JOB, json!({"metadata": created_at(6)})));
+    for (job, expected) in [("weir-retire", true), ("absent", false)] {
+        let health = Arc::<Health>::default();
+        health.set_uninstalling(!expected);
+        let jobs = kube::Api::namespaced(server.client(), "shop");
+        let reporting = tokio::spawn(report_job(jobs, job.to_owned(), health.clone()));
+
+        let line = format!("\nweir_operator_uninstalling {}", u8::from(expected));
+        weir_harness::eventually(&line, async || health.metrics().contains(&line)).await;
+        reporting.abort();
+    }
 }

@@ -86,7 +86,7 @@ async fn another_class_replaces_pending_claims_even_if_the_operator_ends_after_a
         reconcile_without_pods(&server, 6).await;
         assert_eq!((class(&server), claims_left(&server)), (json!("gp3"), vec![]), "{end_after}");
         let set = server.get(SET).unwrap();
-        assert_eq!(set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"], "Delete");
+        assert_eq!(set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"], "Retain");
     }
 }
 

@@ -79,3 +79,13 @@ pub(super) fn drain_replaced(repair: &Repair, replaces_pod: bool, calls: &mut Ve
         calls.push(AdminCall::Drain { id, name });
     }
 }
+
+/// Returns the pods that neither the plan nor the StatefulSet wants, while that lacks another one. It
+/// deletes none until it has created all, which a quota may forbid because of these very pods.
+pub(super) fn surplus_pods(pods: i32, names: &Names, seen: &Seen) -> Vec<PodSeen> {
+    let Some(wanted) = seen.pods_wanted.filter(|_| seen.lacks_object(names)) else {
+        return Vec::new();
+    };
+    let is_surplus = |pod: &&PodSeen| names.ordinal(&pod.name) >= Some(wanted.max(pods));
+    seen.pods.iter().filter(|pod| !pod.terminating).filter(is_surplus).cloned().collect()
+}

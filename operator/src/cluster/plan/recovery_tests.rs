@@ -95,3 +95,21 @@ fn a_cluster_beside_the_archive_of_a_lost_one_makes_way_for_its_promotion() {
         assert_eq!(ids(&plan), expected);
     }
 }
+
+#[test]
+fn a_new_cluster_whose_pods_do_not_all_start_forms_with_fewer() {
+    let cluster = StreamCluster::new("default", spec("{brokers: 3}"));
+    let decide =
+        |seen: &Seen| plan(&cluster, &NAMES(), seen, Timestamp::from_second(10_000).unwrap());
+    let mut seen = silent(5);
+    seen.pods.iter_mut().for_each(|pod| pod.unready_since = Timestamp::from_second(0).ok());
+    assert_eq!(decide(&seen).wanted.pods, 5, "all run, so they may have formed a cluster");
+
+    seen.pods[1].is_pending = true;
+    let wanted = decide(&seen).wanted;
+    assert_eq!((wanted.pods, wanted.peers), (3, 3));
+    assert!(wanted.replaced_cluster.is_some(), "the running pods need the new peers");
+
+    seen.reports.insert(NAMES().broker(0), Default::default());
+    assert_eq!(decide(&seen).wanted.pods, 5, "that broker belongs to a cluster");
+}

@@ -112,6 +112,9 @@ pub(super) fn roll(
     if let Some(pod) = awaited.iter().find(|p| !p.ready || p.terminating || has_returned(p)) {
         return wait(&format!("{} to be ready", pod.name));
     }
+    if let Some(pod) = old.iter().find(|p| all_there && is_misaddressed(seen, p)) {
+        return replace(pod, &pod.name);
+    }
     let has_fixed_members = all_there && health.joining.is_empty() && health.draining.is_empty();
     let is_at_rest = if is_large(seen) { has_fixed_members } else { health.complete };
     if !is_at_rest {
@@ -169,6 +172,18 @@ fn responds(seen: &Seen, pod: &PodSeen) -> bool {
         .brokers
         .iter()
         .any(|b| b.name == pod.name && snapshot.answered.contains(&b.id))
+}
+
+/// Returns true for a broker that runs, and advertises an address in another domain, where it does not
+/// respond. Its replicas never appear to be in sync, and no client reaches what it leads.
+fn is_misaddressed(seen: &Seen, pod: &PodSeen) -> bool {
+    let Some(snapshot) = seen.snapshot.as_deref() else { return false };
+    let domain = |pod: &PodSeen| snapshot.broker(&pod.name)?.admin_address.strip_prefix(&pod.name);
+    let has_right_domain = |other: &&PodSeen| other.current && responds(seen, other);
+
+    seen.reports.contains_key(&pod.name)
+        && !responds(seen, pod)
+        && seen.pods.iter().find(has_right_domain).is_some_and(|right| domain(right) != domain(pod))
 }
 
 /// Returns true if a roll is complete except for pods that are absent for other reasons.

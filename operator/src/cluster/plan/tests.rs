@@ -90,6 +90,25 @@ fn a_new_cluster_starts_a_broker_for_each_retained_volume() {
 }
 
 #[test]
+fn an_outdated_pod_that_advertises_a_wrong_domain_is_replaced_although_its_replicas_are_unknown() {
+    for (domain, replaced) in [("cluster.locl", 1), ("cluster.local", 0)] {
+        let mut state = snapshot(3);
+        for (broker, domain) in
+            state.metadata.brokers.iter_mut().zip([domain, "cluster.local", "cluster.local"])
+        {
+            broker.admin_address = format!("{}.{domain}:1", broker.name);
+        }
+        state.answered.retain(|id| *id != 10);
+        state.statuses.clear();
+
+        let mut seen = seen(3, state);
+        seen.pods[0].current = false;
+        seen.reports.insert(NAMES().broker(0), Default::default());
+        assert_eq!(decide(3, &seen).replace, seen.pods[..replaced], "{domain}");
+    }
+}
+
+#[test]
 fn a_complete_cluster_needs_no_steps() {
     let plan = decide(3, &seen(3, snapshot(3)));
     assert_eq!((plan.wanted.pods, plan.calls.len(), plan.replace.first()), (3, 0, None));

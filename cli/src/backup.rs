@@ -210,7 +210,12 @@ pub(crate) async fn backup(
     let client = client.await?;
     let mut stop = Stop::new()?;
     let progress = Progress::new(output);
-    let options = BackupOptions { topics, since, skips_unavailable: skip_unavailable };
+    let options = BackupOptions {
+        topics,
+        since,
+        skips_unavailable: skip_unavailable,
+        needs_all_ranges: false,
+    };
     let taken =
         weir_backup::backup(&client, &target, &options, progress.clone(), stop.requested()).await;
     progress.finish();

@@ -3,6 +3,7 @@
 use crate::cluster::archives::*;
 use crate::cluster::*;
 use std::fs;
+use std::sync::mpsc;
 use weir_client::subscriber::Subscriber;
 use weir_harness::eventually;
 
@@ -23,7 +24,13 @@ async fn a_recalled_topic_needs_no_bucket_and_keeps_its_positions_and_scheduled_
     let mut published = publish_numbers(&client, "t", 0, 0..40).await;
     consume_numbers(&client, "done", 40, None).await;
     make_cold(&client, &["t"]).await;
+    weir(&cluster, &["group", "reset", "billing", "--topic", "t", "--to", "latest"]);
     published.extend(publish_numbers(&client, "t", 1, 40..50).await);
+    let group = |cluster: &_| {
+        let described = weir(cluster, &["group", "describe", "billing", "-o", "json"]);
+        let described: serde_json::Value = serde_json::from_str(&described).unwrap();
+        [0, 1].map(|partition| described["partitions"][partition]["offset"].as_u64())
+    };
     weir(&cluster, &["publish", "t", "--delay", "1h", "later"]);
 
     fs::write(&settings, "{}").unwrap();
@@ -38,6 +45,7 @@ async fn a_recalled_topic_needs_no_bucket_and_keeps_its_positions_and_scheduled_
     assert_eq!(read_numbers(&client, "t", 2).await, published);
     assert_eq!(consume_numbers(&client, "open", 50, None).await, published);
     assert_eq!(consume_numbers(&client, "done", 10, None).await, published[40..]);
+    assert_eq!(group(&cluster), [Some(40), Some(0)]);
     assert!(weir(&cluster, &["scheduled", "list", "t"]).contains("later"));
     assert!(weir(&cluster, &RECALL).contains("all records of default/t are on the disks"));
     publish_numbers(&client, "t", 0, 50..51).await;
@@ -88,6 +96,18 @@ async fn a_recall_that_would_lose_something_or_fails_leaves_the_topic_as_it_is()
     let error = recall.run(&client, std::sync::Arc::new(Quiet), std::future::pending()).await;
     assert!(error.unwrap_err().to_string().contains("one of its positions has changed"));
 
+    let recall = eventually("nothing prevents it", plan).await;
+    let (sender, progress) = mpsc::sync_channel(0);
+    let meanwhile = async {
+        let begun = tokio::task::spawn_blocking(move || progress.recv().map(|()| progress));
+        let _held = begun.await.unwrap().unwrap();
+        is_refused("would end the present restore or recall").await;
+        weir(&cluster, &["group", "reset", "late", "--topic", "t", "--to", "latest"]);
+    };
+    let copy = recall.run(&client, std::sync::Arc::new(Held(sender)), std::future::pending());
+    let (error, ()) = tokio::join!(copy, meanwhile);
+    assert!(error.unwrap_err().to_string().contains("a group has committed offsets"));
+
     published.extend(publish_numbers(&client, "t", 0, 42..43).await);
     assert_eq!(refreshed(&client).await.topic("t").unwrap().id, id);
     assert_eq!(read_numbers(&client, "t", 1).await, published);
@@ -97,6 +117,17 @@ struct Quiet;
 
 impl weir_backup::Observer for Quiet {
     fn copied(&self, _: u64) {}
+
+    fn note(&self, _: String) {}
+}
+
+/// Reports that the copy has begun, and holds it until the receiver is dropped.
+struct Held(mpsc::SyncSender<()>);
+
+impl weir_backup::Observer for Held {
+    fn copied(&self, _: u64) {
+        tokio::task::block_in_place(|| self.0.send(()).and_then(|()| self.0.send(())).ok());
+    }
 
     fn note(&self, _: String) {}
 }

@@ -7,6 +7,7 @@ mod dead_letters;
 mod inspect;
 mod names;
 mod recall;
+mod recall_copy;
 mod restore;
 
 pub use backup::{BackupOptions, backup};

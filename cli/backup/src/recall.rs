@@ -1,13 +1,12 @@
 //! Brings the cold records of a topic back to the disks. A replica cannot extend its log backwards, so
 //! a backup of the topic is restored while it is taken, and then replaces the topic.
 
-use crate::backup::{self, BackupOptions, retained_bytes};
+use crate::backup::retained_bytes;
+use crate::calls;
 use crate::format::LogId;
-use crate::{Location, Observer, RestoreOptions, SharedObserver, Summary, calls};
 use anyhow::{bail, ensure};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
-use std::sync::Arc;
 use weir_admin::words::{listed, size};
 use weir_client::{Client, Cluster, Error};
 use weir_proto::v1;
@@ -44,6 +43,14 @@ impl Recall {
             )));
         }
 
+        if weir_findings::is_restoring(&cluster.metadata) {
+            return Err(conflict(
+                "a recall would end the present restore or recall; wait for it, or run \
+                 `weir restore --abort` if it was killed"
+                    .to_owned(),
+            ));
+        }
+
         recall.check_readers(&cluster)?;
         recall.check_transactions(client).await?;
         Ok(Some(recall))
@@ -57,25 +64,6 @@ impl Recall {
     /// Estimates the size of one replica of all its records.
     pub fn bytes(&self) -> u64 {
         self.logs.values().map(retained_bytes).sum()
-    }
-
-    /// Copies the topic and replaces it, unless `stop` ends first. After an error, it is unchanged.
-    pub async fn run(
-        self,
-        client: &Client,
-        observer: SharedObserver,
-        stop: impl Future<Output = ()> + Send,
-    ) -> anyhow::Result<Summary> {
-        let observer: SharedObserver = Arc::new(OnlyProgress(observer));
-        let selected = BackupOptions { topics: vec![self.topic.clone()], ..Default::default() };
-        let options = RestoreOptions { recall: Some(self), ..Default::default() };
-
-        let origin = Location::Standard;
-        let write = async |pipe: crate::Pipe| {
-            let unobserved = Arc::new(Unobserved);
-            backup::write(client, &origin, &mut pipe.into(), &selected, unobserved).await.map(drop)
-        };
-        crate::restore_generated(client, &origin, write, &options, observer, stop).await
     }
 
     /// The end of the log of a Raft group, if that belongs to the topic.
@@ -172,6 +160,34 @@ impl Recall {
         })
     }
 
+    /// Refuses to replace the offsets of groups by the `copied` ones if one has changed meanwhile.
+    pub(crate) async fn check_groups(
+        &self,
+        client: &Client,
+        copied: &[v1::Group],
+    ) -> anyhow::Result<()> {
+        let present = calls::groups(client, weir_proto::names::namespace(&self.topic), &[]).await?;
+        if self.offsets_in(&present) == self.offsets_in(copied) {
+            return Ok(());
+        }
+        Err(conflict(format!(
+            "a group has committed offsets of {} during the copy; stop it, and repeat the command",
+            self.topic
+        )))
+    }
+
+    /// The offsets in this topic, by group and partition.
+    fn offsets_in<'a>(&self, groups: &'a [v1::Group]) -> BTreeMap<(&'a str, u32), i64> {
+        let mut offsets = BTreeMap::new();
+        for group in groups {
+            let own = group.topics.iter().filter(|topic| topic.name == self.topic);
+            for at in own.flat_map(|topic| &topic.offsets) {
+                offsets.insert((group.name.as_str(), at.partition), at.offset);
+            }
+        }
+        offsets
+    }
+
     /// The last check before the copy replaces the topic, whose logs are sealed at their ends.
     pub(crate) async fn check_copy(
         &self,
@@ -238,25 +254,6 @@ fn has_same_positions(before: &v1::PartitionStatus, now: &v1::PartitionStatus) -
 pub(crate) fn conflict(message: String) -> anyhow::Error {
     let reason = "CONFLICT".to_owned();
     Error::Refused { code: tonic::Code::FailedPrecondition, reason, message }.into()
-}
-
-/// The notes of a backup and a restore are about objects that a recall does not touch.
-struct OnlyProgress(SharedObserver);
-
-impl Observer for OnlyProgress {
-    fn copied(&self, bytes: u64) {
-        self.0.copied(bytes);
-    }
-
-    fn note(&self, _: String) {}
-}
-
-struct Unobserved;
-
-impl Observer for Unobserved {
-    fn copied(&self, _: u64) {}
-
-    fn note(&self, _: String) {}
 }
 
 #[cfg(test)]

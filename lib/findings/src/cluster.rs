@@ -335,11 +335,16 @@ fn of_demotion(metadata: &v1::GetMetadataResponse) -> Option<Finding> {
     })
 }
 
-fn of_restore(metadata: &v1::GetMetadataResponse) -> Option<Finding> {
+/// Returns true while a restore or a recall has staged topics.
+pub fn is_restoring(metadata: &v1::GetMetadataResponse) -> bool {
     let is_staged = |topic: &v1::Topic| {
         topic.internal && topic.name.split('/').nth(1).is_some_and(|n| n.starts_with("restore-"))
     };
-    metadata.topics.iter().any(is_staged).then(|| Finding {
+    metadata.topics.iter().any(is_staged)
+}
+
+fn of_restore(metadata: &v1::GetMetadataResponse) -> Option<Finding> {
+    is_restoring(metadata).then(|| Finding {
         severity: Severity::Warning,
         reason: "RestoreUnfinished",
         subject: Subject::Cluster,

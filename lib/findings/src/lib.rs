@@ -9,7 +9,7 @@ pub mod rates;
 pub mod survey;
 pub mod words;
 
-pub use self::cluster::{NO_GRANT, PUBLISHERS_SLOWED, of_cluster};
+pub use self::cluster::{NO_GRANT, PUBLISHERS_SLOWED, is_restoring, of_cluster};
 pub use self::finding::{Finding, Severity, Subject};
 pub use self::lag::of_subscription;
 

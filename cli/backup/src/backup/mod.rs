@@ -38,6 +38,8 @@ pub struct BackupOptions {
     pub since: Option<Location>,
     /// Leaves out the partitions without a leader, instead of failing.
     pub skips_unavailable: bool,
+    /// Fails if the positions have more acknowledged ranges than a backup keeps.
+    pub needs_all_ranges: bool,
 }
 
 /// Writes a backup, unless `stop` ends first. After an error, no file or object has changed.
@@ -102,7 +104,8 @@ pub(crate) fn write<'a>(
                 .await?;
         catalog.retain(|_| true);
         let mut positions =
-            positions::read(client, &cluster.metadata, &sources, is_supported, &observer).await?;
+            positions::read(client, &cluster.metadata, &sources, is_supported, options, &observer)
+                .await?;
         if let Some(previous) = &previous {
             positions::keep_skipped_schedules(&mut positions, &catalog.header.skipped, previous);
         }

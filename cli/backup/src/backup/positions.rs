@@ -1,5 +1,6 @@
 //! Reads the positions of subscriptions and the offsets of consumer groups.
 
+use super::BackupOptions;
 use super::log::Source;
 use crate::format::{Catalog, LogId, POSITION_RANGES_MAX, Position};
 use crate::{Contents, SharedObserver, calls};
@@ -66,6 +67,7 @@ pub(super) async fn read(
     metadata: &v1::GetMetadataResponse,
     sources: &[Source],
     is_supported: bool,
+    options: &BackupOptions,
     observer: &SharedObserver,
 ) -> anyhow::Result<Vec<Position>> {
     let mut readers = HashMap::<&str, Vec<&str>>::new();
@@ -81,7 +83,7 @@ pub(super) async fn read(
     let read: Vec<Source> = sources.iter().filter(|s| !names_of(s).is_empty()).cloned().collect();
     let available = Vec::from_iter(read.iter().filter(|source| !source.is_skipped).cloned());
     let mut found = match is_supported {
-        true => with_ranges(client, available, observer).await?,
+        true => with_ranges(client, available, options, observer).await?,
         false => without_ranges(client, &available).await?,
     };
     let mut positions = Vec::new();
@@ -121,6 +123,7 @@ type Found = HashMap<LogId, Vec<v1::SavedPosition>>;
 async fn with_ranges(
     client: &Client,
     sources: Vec<Source>,
+    options: &BackupOptions,
     observer: &SharedObserver,
 ) -> anyhow::Result<Found> {
     let ranges = Arc::new(AtomicUsize::new(0));
@@ -135,6 +138,11 @@ async fn with_ranges(
     }
     let is_full = |position: &v1::SavedPosition| position.acked.len() >= POSITION_RANGES_MAX;
     if ranges.load(Ordering::Relaxed) > RANGES_MAX || found.values().flatten().any(is_full) {
+        ensure!(
+            !options.needs_all_ranges,
+            "too many messages are acknowledged or cancelled out of order to copy that; let the \
+             consumers catch up first"
+        );
         observer.note(format!(
             "a backup keeps {POSITION_RANGES_MAX} acknowledged ranges of a position, and {RANGES_MAX} \
              in all, which were reached; {REPEATED}"

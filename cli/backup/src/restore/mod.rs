@@ -33,6 +33,10 @@ use weir_client::{Client, Error};
 use weir_filter::expression::Filter;
 use weir_proto::{levels, v1};
 
+/// The note after a failure whose staged topics remain.
+pub(crate) const NOT_ABORTED: &str =
+    "the staged topics were not deleted; run `weir restore --abort`";
+
 /// Limit of the parts of one log in flight. A leader holds each until the earlier ones are written.
 const PIPELINED_MAX: usize = 3;
 /// Limit of the attempts to commit while topics with restored names are being created.
@@ -169,8 +173,7 @@ fn restore_from<'a>(
             Err(error) => Err(error),
         };
         if committed.is_err() && abort_restore(client, id).await.is_err() {
-            observer
-                .note("the staged topics were not deleted; run `weir restore --abort`".to_owned());
+            observer.note(NOT_ABORTED.to_owned());
         }
         finish(client, (rest, paused), committed?, &observer, stop).await
     })
@@ -260,6 +263,10 @@ impl Restore<'_> {
         self.catalog.retain(|topic| !outcome.deleted.contains(&topic.id));
         if options.until_ms.is_some() && outcome.records == outcome.scheduled {
             observer.note("no record of the backup was appended before --until".to_owned());
+        }
+        if let Some(recall) = self.recall {
+            self.check_readers().await?;
+            recall.check_groups(self.client, &self.catalog.groups).await?;
         }
         self.write_groups(&outcome).await?;
         policies::create(self.client, &policies).await?;

@@ -221,6 +221,12 @@ impl Archiver {
         object: Bytes,
     ) -> Result<(), ArchiveError> {
         let copy = || ObjectWriter::copy_of(key.clone(), object.clone());
+        let stored = self.upload(kind, copy()).await;
+        if !matches!(stored, Err(ArchiveError::Interrupted(_))) {
+            return stored;
+        }
+
+        let _replacing = self.replacing.lock().await;
         match self.upload(kind, copy()).await {
             Err(ArchiveError::Interrupted(_)) => {
                 self.delete(vec![key.clone()]).await?;

@@ -126,6 +126,8 @@ pub struct Archiver {
     /// Without it, an earlier URL is left as it is.
     opener: Option<Opener>,
     shared: Mutex<Shared>,
+    /// Held while a standby replaces a damaged copy, which two of its tasks may find.
+    replacing: futures::lock::Mutex<()>,
 }
 
 impl Archiver {
@@ -140,6 +142,7 @@ impl Archiver {
             is_retired: false,
             opener: None,
             shared: Mutex::default(),
+            replacing: Default::default(),
         }
     }
 

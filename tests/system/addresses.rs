@@ -128,7 +128,8 @@ async fn a_broker_that_no_other_has_among_its_peers_returns_at_another_address()
 async fn a_member_without_peers_counts_as_rolled_back_after_an_accepted_loss() {
     let mut brokers = Brokers::grown().await;
     brokers.succeeds("topic create single --replicas 1 --partitions 3").await;
-    // A start writes the log to tables.
+    // A stop writes a checkpoint with all members, and a start writes the log to tables.
+    brokers.running.get_mut(&0).unwrap().terminate();
     brokers.start(0, &[]);
     brokers.succeeds("cluster health").await;
     brokers.succeeds("publish t last").await;

@@ -34,10 +34,12 @@ impl PeerAddresses {
         self.replaced.get_or_init(|| stored.brokers.values().filter_map(replacement).collect());
     }
 
-    /// Returns the address of a member.
+    /// Returns the address of a member. One that names its stored address has not moved.
     pub(crate) fn of(&self, member: &Broker) -> String {
         let replacement = self.replaced.get().and_then(|all| all.get(&BrokerId(member.id)));
-        let current = replacement.filter(|(stored, _)| *stored == member.peer_address);
+        let has_stayed = self.announced(BrokerId(member.id)).as_ref() == Some(&member.peer_address);
+        let current =
+            replacement.filter(|(stored, _)| *stored == member.peer_address && !has_stayed);
         current.map_or(&member.peer_address, |(_, new)| new).clone()
     }
 
@@ -52,5 +54,32 @@ impl PeerAddresses {
     /// Returns that address.
     pub(crate) fn announced(&self, member: BrokerId) -> Option<String> {
         self.announced.lock().get(&member).cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outdated_peer_is_used_only_until_its_member_names_the_stored_address() {
+        let broker = |id: u64, address: &str| Broker {
+            id,
+            name: format!("b{id}"),
+            peer_address: address.to_owned(),
+            ..Default::default()
+        };
+        let (me, other) = (broker(1, "left"), broker(2, "right"));
+        let mut stored = MetadataState::default();
+        stored.brokers.insert(1, me);
+        stored.brokers.insert(2, other.clone());
+
+        let addresses = PeerAddresses::default();
+        let peers = [("b1".into(), "new".into()), ("b2".into(), "outdated".into())];
+        addresses.begin(&broker(1, "new"), &peers, &stored);
+        assert_eq!(addresses.of(&other), "outdated");
+
+        addresses.announce(BrokerId(2), "right", &stored);
+        assert_eq!(addresses.of(&other), "right");
     }
 }

@@ -154,7 +154,7 @@ fn stateful_set(
             ..Default::default()
         }),
         // Kubernetes would delete claims whoever scales, so the operator deletes them itself
-        persistent_volume_claim_retention_policy: Some(super::retention::retain_always()),
+        persistent_volume_claim_retention_policy: Some(super::claim_owner::retain_always()),
         revision_history_limit: Some(3),
         template: PodTemplateSpec {
             metadata: Some(ObjectMeta { labels: Some(names.labels()), ..Default::default() }),

@@ -7,6 +7,7 @@ pub mod build;
 mod calls;
 mod cause;
 mod claim_metadata;
+mod claim_owner;
 pub mod claims;
 mod config;
 mod data_loss;
@@ -130,7 +131,7 @@ async fn reconcile_once(
     let mut plan = plan::plan(&security.cluster, &names, &seen, Timestamp::now());
     security.report_archive(&seen, &mut plan);
     // before the steps that can fail
-    if !retention::is_correct(&cluster, &seen)
+    if !retention::is_correct(&cluster, &names, &seen)
         && let Err(error) = retention::correct(&context, &cluster, &names).await
     {
         let text =

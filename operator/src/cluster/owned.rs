@@ -18,7 +18,7 @@ fn title<K: Namespaced>(child: &K) -> String {
 
 /// Returns true if an object may be written for a cluster. Uids are not compared: an object may be
 /// left from an earlier cluster of this name, or restored from a backup without its owner.
-fn is_ours(object: &ObjectMeta, names: &Names) -> bool {
+pub(super) fn is_ours(object: &ObjectMeta, names: &Names) -> bool {
     let mut owners = object.owner_references.iter().flatten();
     match owners.find(|owner| owner.controller == Some(true)) {
         Some(owner) => owner.kind == "StreamCluster" && owner.name == names.name,

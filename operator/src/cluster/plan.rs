@@ -17,6 +17,7 @@ mod wave;
 
 pub use self::disruption::Disruption;
 pub use self::membership::drain_refused;
+pub(super) use self::membership::known_brokers;
 pub use self::roll::STUCK_AFTER_SECONDS;
 pub use self::steps::{AdminCall, Plan, Wanted};
 pub use super::seen::BROKEN_AFTER_SECONDS;
@@ -24,7 +25,7 @@ pub use super::seen::BROKEN_AFTER_SECONDS;
 use self::conditions::{conditions, explain};
 use self::disruption::{disruption, exemption};
 use self::health::Health;
-use self::membership::{drain_replaced, known_brokers, racks, scale, surplus_pods};
+use self::membership::{drain_replaced, racks, scale, surplus_pods};
 use self::roll::{lacks_only_excused, roll};
 use super::balance;
 use super::claims::{self, Claims, Step};
@@ -49,7 +50,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let snapshot = seen.snapshot.as_deref();
     let cluster_id = snapshot.map_or(known_id, |s| s.metadata.cluster_id.clone());
     let forms_anew = recovery::forms_anew(cluster, seen, &cluster_id);
-    let forms_with_fewer = recovery::forms_with_fewer(spec.brokers, seen, &cluster_id, now);
+    let forms_with_fewer = recovery::forms_with_fewer(cluster, seen, &cluster_id, now);
     let had = seen.pods_wanted.unwrap_or(spec.brokers);
     let mut repair = repair::plan(spec, names, seen, now);
     let brokers = spec.brokers + i32::from(repair.has_spare);

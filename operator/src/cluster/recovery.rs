@@ -10,6 +10,7 @@ use super::names::REPLACED_ANNOTATION;
 use super::seen::{BROKEN_AFTER_SECONDS, PodSeen, Seen};
 use super::status::listed;
 use k8s_openapi::jiff::Timestamp;
+use kube::ResourceExt as _;
 use weir_crds::StreamCluster;
 
 /// Returns the id of the cluster whose archive the known one has found at its URL.
@@ -40,9 +41,16 @@ pub(super) fn forms_anew(cluster: &StreamCluster, seen: &Seen, known_id: &str) -
 }
 
 /// Returns true if a new cluster cannot form because some of its pods do not start, and the spec now
-/// asks for fewer. A running broker that is silent has never belonged to a cluster.
-pub(super) fn forms_with_fewer(brokers: i32, seen: &Seen, known_id: &str, now: Timestamp) -> bool {
-    let Some(had) = seen.pods_wanted.filter(|had| known_id.is_empty() && *had > brokers) else {
+/// asks for fewer. A claim that is older than the resource may hold an earlier cluster, which needs its pods.
+pub(super) fn forms_with_fewer(
+    cluster: &StreamCluster,
+    seen: &Seen,
+    known_id: &str,
+    now: Timestamp,
+) -> bool {
+    let created = cluster.creation_timestamp().map(|time| time.0);
+    let is_new = known_id.is_empty() && seen.claims.iter().all(|claim| claim.created >= created);
+    let Some(had) = seen.pods_wanted.filter(|had| is_new && *had > cluster.spec.brokers) else {
         return false;
     };
 

@@ -1,11 +1,11 @@
 //! Observed state of a cluster, from which its next steps are planned.
 
+use super::claim_owner::ClaimOwner;
 use super::names::{
     ACCESS_ANNOTATION, CONTAINER, FILES_ANNOTATION, FILES_VOLUME, LOST_ANNOTATION, Names,
     OUTDATED_ANNOTATION, REMOVED_ANNOTATION, REPLACED_ANNOTATION, REPLACEMENT_ANNOTATION,
     STORAGE_ANNOTATION,
 };
-use super::retention::ClaimOwner;
 use crate::brokers::ClusterSnapshot;
 use crate::reason::Blocked;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -94,6 +94,8 @@ pub struct ClaimSeen {
     pub metadata: Metadata,
     /// The claim is being deleted.
     pub terminating: bool,
+    /// When it was created.
+    pub created: Option<Timestamp>,
     /// What Kubernetes deletes it with.
     pub owner: ClaimOwner,
     /// Storage class, which Kubernetes fills in if it has a default.
@@ -333,6 +335,7 @@ impl ClaimSeen {
                 annotations: claim.annotations().clone(),
             },
             terminating: claim.metadata.deletion_timestamp.is_some(),
+            created: claim.creation_timestamp().map(|time| time.0),
             owner: ClaimOwner::of(claim),
             class: spec.storage_class_name,
             is_bound: status.phase.as_deref() == Some("Bound"),

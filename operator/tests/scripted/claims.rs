@@ -188,7 +188,27 @@ async fn claims_are_deleted_only_with_a_cluster_that_asks_for_it_also_without_po
         world.server.change_spec(CLUSTER, "deletionPolicy", json!("Retain"));
         run(&world, 1).await;
         assert_eq!([0, 1].map(owners), [&[][..], &["Backup"]], "{field}");
+
+        world.server.change_spec(CLUSTER, "deletionPolicy", json!("Delete"));
+        run(&world, 1).await;
+        assert_eq!([0, 7].map(owners), [&["StreamCluster"][..], &[]], "{field}");
     }
+}
+
+#[tokio::test]
+async fn a_foreign_stateful_set_keeps_its_policy_for_claims() {
+    let world = with_brokers(3).await;
+    let policy = json!({"whenDeleted": "Delete", "whenScaled": "Delete"});
+    world.server.change_spec(SET, "persistentVolumeClaimRetentionPolicy", policy.clone());
+    world.server.change(|objects| {
+        objects.get_mut(SET).unwrap()["metadata"]["ownerReferences"] = json!([
+            {"apiVersion": "v1", "kind": "Other", "name": "a", "uid": "a", "controller": true}
+        ]);
+    });
+
+    run(&world, 2).await;
+    let set = world.server.get(SET).unwrap();
+    assert_eq!(set["spec"]["persistentVolumeClaimRetentionPolicy"], policy);
 }
 
 #[tokio::test]
@@ -201,8 +221,10 @@ async fn the_pod_of_a_removed_broker_does_not_keep_the_place_of_a_missing_one() 
         objects.insert(surplus.clone(), pod);
     });
 
-    let _ = world.reconcile(0).await;
-    let pod = world.server.get(&surplus);
-    assert!(pod.is_none_or(|pod| pod["metadata"]["deletionTimestamp"].is_string()));
+    // The first pass may annotate the pod, which outdates the precondition of its deletion.
+    for _ in 0..2 {
+        world.reconcile(0).await.unwrap();
+    }
+    assert_eq!(world.server.get(&surplus), None);
     assert!([0, 2].iter().all(|at| world.server.get(&format!("{PODS}{at}")).is_some()));
 }

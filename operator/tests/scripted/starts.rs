@@ -93,7 +93,7 @@ async fn another_class_replaces_pending_claims_even_if_the_operator_ends_after_a
 #[tokio::test]
 async fn a_claim_that_is_bound_right_after_it_was_read_is_not_deleted_for_another_class() {
     let server = with_corrected_class().await;
-    reconcile_without_pods(&server, 2).await;
+    reconcile_without_pods(&server, 1).await;
     assert_eq!((server.get(SET), claims_left(&server)), (None, vec![0, 1, 2]));
     let version = server.next_version();
     // the Services are read after the claims

@@ -9,7 +9,7 @@ use weir_crds::cluster::StreamClusterStatus;
 use weir_proto::v1;
 
 /// Returns how many pods the brokers of the last known status need.
-pub(super) fn known_brokers(status: &StreamClusterStatus, names: &Names) -> i32 {
+pub(in crate::cluster) fn known_brokers(status: &StreamClusterStatus, names: &Names) -> i32 {
     let ordinals = status.members.iter().filter_map(|m| names.ordinal(&m.name));
     ordinals.max().map_or(0, |highest| highest + 1)
 }

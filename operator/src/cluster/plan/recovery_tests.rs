@@ -98,7 +98,8 @@ fn a_cluster_beside_the_archive_of_a_lost_one_makes_way_for_its_promotion() {
 
 #[test]
 fn a_new_cluster_whose_pods_do_not_all_start_forms_with_fewer() {
-    let cluster = StreamCluster::new("default", spec("{brokers: 3}"));
+    let mut cluster = StreamCluster::new("default", spec("{brokers: 3}"));
+    cluster.metadata.creation_timestamp = Timestamp::from_second(100).ok().map(Into::into);
     let decide =
         |seen: &Seen| plan(&cluster, &NAMES(), seen, Timestamp::from_second(10_000).unwrap());
     let mut seen = silent(5);
@@ -109,6 +110,12 @@ fn a_new_cluster_whose_pods_do_not_all_start_forms_with_fewer() {
     let wanted = decide(&seen).wanted;
     assert_eq!((wanted.pods, wanted.peers), (3, 3));
     assert!(wanted.replaced_cluster.is_some(), "the running pods need the new peers");
+
+    for (second, pods) in [(99, 5), (100, 3)] {
+        let created = Timestamp::from_second(second).ok();
+        seen.claims = vec![crate::cluster::seen::ClaimSeen { created, ..Default::default() }];
+        assert_eq!(decide(&seen).wanted.pods, pods, "an earlier cluster keeps its pods");
+    }
 
     seen.reports.insert(NAMES().broker(0), Default::default());
     assert_eq!(decide(&seen).wanted.pods, 5, "that broker belongs to a cluster");

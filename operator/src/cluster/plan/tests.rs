@@ -98,7 +98,7 @@ fn an_outdated_pod_that_advertises_a_wrong_domain_is_replaced_although_its_repli
         {
             broker.admin_address = format!("{}.{domain}:1", broker.name);
         }
-        state.answered.retain(|id| *id != 10);
+        state.answered = [11, 12].into();
         state.statuses.clear();
 
         let mut seen = seen(3, state);

@@ -65,7 +65,7 @@ const IMPORTS: &[(&str, &str)] = &[
     ("client", "follow proto records security tls"),
     ("stories", "client"),
     ("backup-file", "bucket pattern proto"),
-    ("backup", "admin backup-file batch client filter pattern proto records"),
+    ("backup", "admin backup-file batch client filter findings pattern proto records"),
     ("admin", "client filter findings pattern proto records schemas security stderr"),
     ("console", "admin client crds proto"),
     (

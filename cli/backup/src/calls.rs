@@ -140,3 +140,9 @@ pub(crate) fn namespaces<'a>(names: impl Iterator<Item = &'a String>) -> Vec<Str
     let all = names.filter_map(|name| Some(name.split_once('/')?.0.to_owned()));
     all.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
 }
+
+/// Returns the error for a state of the cluster that keeps a restore from going on.
+pub(crate) fn conflict(message: String) -> anyhow::Error {
+    let reason = "CONFLICT".to_owned();
+    Error::Refused { code: tonic::Code::FailedPrecondition, reason, message }.into()
+}

@@ -2,13 +2,13 @@
 //! a backup of the topic is restored while it is taken, and then replaces the topic.
 
 use crate::backup::retained_bytes;
-use crate::calls;
+use crate::calls::{self, conflict};
 use crate::format::LogId;
 use anyhow::{bail, ensure};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use weir_admin::words::{listed, size};
-use weir_client::{Client, Cluster, Error};
+use weir_client::{Client, Cluster};
 use weir_proto::v1;
 
 /// Share of a disk from which records leave it for an archive, percent.
@@ -249,11 +249,6 @@ fn has_same_positions(before: &v1::PartitionStatus, now: &v1::PartitionStatus) -
         })
     };
     before.group == now.group && now.subscriptions.iter().all(is_same)
-}
-
-pub(crate) fn conflict(message: String) -> anyhow::Error {
-    let reason = "CONFLICT".to_owned();
-    Error::Refused { code: tonic::Code::FailedPrecondition, reason, message }.into()
 }
 
 #[cfg(test)]

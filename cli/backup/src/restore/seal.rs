@@ -1,8 +1,8 @@
 //! Seals the topics that a restore replaces, so that they get no record until its commit.
 
-use crate::calls::{self, has_reason, service};
+use crate::calls::{self, conflict, has_reason, service};
 use crate::format::Catalog;
-use crate::recall::{Recall, conflict};
+use crate::recall::Recall;
 use std::collections::{BTreeSet, HashSet};
 use weir_client::Client;
 use weir_proto::v1;

@@ -382,18 +382,29 @@ fn no_mistake_with_brokers_loses_a_record_and_undoing_it_is_enough() {
     run_mistakes(mistake_runs(), Mistake::OF_BROKERS, world, &expected);
 }
 
+fn with_archive(seed: u64) -> World {
+    // With a long history, no sweep comes across a lost object.
+    let history_ms = if seed.is_multiple_of(2) { 2_000 } else { 1 << 40 };
+    let limits = ArchiveLimits { object_bytes: 20_000, ..small_settings().limits };
+    let settings = Settings { history_ms, limits, ..small_settings() };
+    World::new(seed, 5, 3).varied().with_archive(settings)
+}
+
 /// Has half as many schedules as the test above.
 #[test]
 fn no_mistake_with_an_archive_loses_a_record_or_is_reported_as_current() {
-    let world = |seed: u64| {
-        // With a long history, no sweep comes across a lost object.
-        let history_ms = if seed.is_multiple_of(2) { 2_000 } else { 1 << 40 };
-        let limits = ArchiveLimits { object_bytes: 20_000, ..small_settings().limits };
-        let settings = Settings { history_ms, limits, ..small_settings() };
-        World::new(seed, 5, 3).varied().with_archive(settings)
-    };
     let expected = ["returned objects", "foreign bucket", "reported trouble of the archive"];
-    run_mistakes(mistake_runs().div_ceil(2), Mistake::WITH_ARCHIVE, world, &expected);
+    run_mistakes(mistake_runs().div_ceil(2), Mistake::WITH_ARCHIVE, with_archive, &expected);
+}
+
+#[test]
+fn mistakes_that_found_something_pass() {
+    // Running brokers put the only copy of records into the archive of the other cluster.
+    for (seed, first) in [(77, Mistake::UnmountedVolumes), (81, Mistake::ShortLocalRetention)] {
+        let mut world = with_archive(seed);
+        world.settle();
+        world.err(&[first, Mistake::ForeignBucket]);
+    }
 }
 
 /// Returns the reasons for which partitions have moved.

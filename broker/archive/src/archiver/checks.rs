@@ -206,6 +206,10 @@ impl Archiver {
             Err(unreadable) => return Err(unreadable.error),
         };
 
+        if !listed.offsets.is_empty() {
+            self.confirm_archive(archive).await?;
+        }
+
         self.shared.lock().checks.damaged.remove(&group);
         let read = wanted.start..end;
         let take = move |node: &mut Node| node.allow_removal(group, archive, read, removal);

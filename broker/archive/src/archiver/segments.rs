@@ -119,6 +119,7 @@ impl Archiver {
         let writer =
             || SegmentWriter::new(group, SegmentName { random: self.host.random(), ..name });
 
+        let only_appends = matches!(material, Material::Batches { merged: None, .. });
         let memory = self.host.reserve(bytes.min(self.segment_bytes_max())).await;
         let segment = match material {
             Material::Index(segments) => self.store(writer().with_segments(segments)).await?,
@@ -135,6 +136,11 @@ impl Archiver {
             }
         };
         drop(memory);
+
+        // The segments that this one replaces may be the only copy of their records.
+        if !only_appends {
+            self.confirm_archive(archive).await?;
+        }
 
         let archived = Some(Archived { archive, segment: Some(segment) }.into());
         let record = Control { archived, ..Default::default() };

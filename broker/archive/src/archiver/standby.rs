@@ -115,6 +115,11 @@ fn no_point() -> ArchiveError {
     ArchiveError::Interrupted("the source has no point; check its url".to_owned())
 }
 
+/// Returns true for a point of this cluster that no fence has ended.
+fn is_created_by(point: &Point, meta: &MetadataState) -> bool {
+    point.cluster_id == meta.cluster_id && point.replaced_by.is_empty()
+}
+
 impl Archiver {
     /// Does one round. Once the cluster is promoted, it returns the number of the point that it continues.
     pub(super) async fn stand_by(
@@ -140,7 +145,7 @@ impl Archiver {
         self.probe().await?;
         known.own = self.find_newest(&self.archive, &known.own).await?;
         if let Some(own) = known.own.point.clone() {
-            if own.cluster_id == meta.cluster_id && own.replaced_by.is_empty() {
+            if is_created_by(&own, meta) {
                 return self.finish_promotion(&own).await;
             }
             self.show_copy(&own);
@@ -148,6 +153,10 @@ impl Archiver {
 
         self.reach_source(standby, meta, known).await?;
         let newest = known.own.point.clone().expect("a point was copied");
+        // In a shared bucket, the first point of an earlier attempt may just have arrived.
+        if is_created_by(&newest, meta) {
+            return self.finish_promotion(&newest).await;
+        }
         if !matches!(standby.promotion, Some(Promotion::Point(_))) {
             check_not_taken_over(&newest, meta)?;
             if known.is_quiet {
@@ -325,7 +334,10 @@ impl Archiver {
             known.source = self.find_newest(source, &known.source).await?;
             let newest = known.source.point.clone().ok_or_else(no_point)?;
             check_replaced(standby, meta, &newest)?;
-            if other_successor(&newest, meta).is_some() || self.copy_mark(source, &newest).await? {
+            if other_successor(&newest, meta).is_some()
+                || is_created_by(&newest, meta)
+                || self.copy_mark(source, &newest).await?
+            {
                 return self.copy_newest(standby, meta, newest, known).await;
             }
             if promotion == Promotion::Exact {

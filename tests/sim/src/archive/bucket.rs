@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use weir_archive::Objects;
+use weir_archive::format::POINTS;
 
 /// Longest time of a request or a response without faults, ms.
 const TRANSIT_MS_MAX: u64 = 20;
@@ -130,6 +131,18 @@ pub(super) struct BucketWeather {
     pub(super) quota: Option<u64>,
     /// Every request of this kind fails.
     pub(super) refused: Option<Request>,
+    /// See [`World::delay_point`].
+    late_point: Option<LatePoint>,
+}
+
+/// A creation of a point that fails, and takes effect later.
+struct LatePoint {
+    /// Points that are created before it.
+    earlier_points: u64,
+    /// Requests that overtake it.
+    overtaking: u64,
+    /// Its key and object, once it is under way.
+    sent: Option<(String, Bytes)>,
 }
 
 /// The way from a broker to the bucket.
@@ -145,6 +158,10 @@ impl Connection {
         kind: Request,
         effect: impl FnOnce(&mut World) -> T + Send + 'static,
     ) -> BoxFuture<'static, Result<T, String>> {
+        let effect = |world: &mut World| {
+            world.deliver_late_point();
+            effect(world)
+        };
         let is_source = self.source.is_some();
         let response = self.link.request(move |world, sender| {
             let is_away = match is_source {
@@ -187,6 +204,7 @@ impl Objects for Connection {
             Some(source) => {
                 Ok(*source.0.lock().objects.entry(key).or_insert(object.clone()) == object)
             }
+            None if world.holds_back(&key, &object) => Err("the request is late".to_owned()),
             None => world.create_object(key, object),
         });
         created.map(Result::flatten).boxed()
@@ -245,6 +263,39 @@ impl World {
         };
         self.count(fault);
         (request_ms, response_ms)
+    }
+
+    /// Lets the creation after `earlier_points` further points fail, and take effect once `overtaking`
+    /// requests have followed it.
+    pub fn delay_point(&mut self, earlier_points: u64, overtaking: u64) {
+        self.archiving().weather.late_point =
+            Some(LatePoint { earlier_points, overtaking, sent: None });
+    }
+
+    fn holds_back(&mut self, key: &str, object: &Bytes) -> bool {
+        let late = self.archiving().weather.late_point.as_mut();
+        let Some(late) = late.filter(|at| at.sent.is_none() && key.starts_with(POINTS)) else {
+            return false;
+        };
+
+        match late.earlier_points.checked_sub(1) {
+            Some(left) => late.earlier_points = left,
+            None => late.sent = Some((key.to_owned(), object.clone())),
+        }
+        late.sent.is_some()
+    }
+
+    fn deliver_late_point(&mut self) {
+        let slot = &mut self.archiving().weather.late_point;
+        let Some(late) = slot.as_mut().filter(|late| late.sent.is_some()) else { return };
+        if let Some(left) = late.overtaking.checked_sub(1) {
+            late.overtaking = left;
+            return;
+        }
+
+        let (key, object) = slot.take().and_then(|late| late.sent).expect("it is under way");
+        self.count("late point");
+        drop(self.create_object(key, object));
     }
 
     fn create_object(&mut self, key: String, object: Bytes) -> Result<bool, String> {

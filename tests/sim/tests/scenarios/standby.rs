@@ -482,3 +482,18 @@ fn the_full_bucket_of_a_standby_loses_what_its_source_has_swept_and_gets_new_poi
         standby.finish();
     }
 }
+
+#[test]
+fn a_promotion_happens_once_whenever_its_late_fence_or_first_point_arrives() {
+    for (earlier_points, overtaking) in (0..2).flat_map(|at| (0..10).map(move |n| (at, n))) {
+        let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Shared);
+        primary.destroy();
+        standby.run_beside(&mut primary, 1_000, Faults::None);
+
+        standby.delay_point(earlier_points, overtaking);
+        standby.promote(Promotion::Exact, &primary);
+        standby.run_beside(&mut primary, 6_000, Faults::None);
+        assert_eq!(standby.faults.get("late point"), Some(&1));
+        assert_eq!(standby.archive_role(), Some(Role::Primary), "{earlier_points}, {overtaking}");
+    }
+}

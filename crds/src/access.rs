@@ -230,6 +230,8 @@ pub struct StreamUserStatus {
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// Name of the Secret that has the password.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    // its column would show null as `<no value>`
     pub secret: Option<String>,
     /// End of the validity of the password that was replaced last.
     pub previous_password_until: Option<Time>,

@@ -23,6 +23,8 @@ pub struct TopicStatus {
     /// Partitions with fewer in-sync replicas than configured.
     pub under_replicated: Option<u32>,
     /// Log size of all partitions, one replica of each, at `measuredAt`. Metrics are more recent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    // its column would show null as `<no value>`
     pub size: Option<String>,
     /// Time at which `size` was measured: at most every five minutes, or when another field of the
     /// status changes.

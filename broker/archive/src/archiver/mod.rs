@@ -289,12 +289,9 @@ impl Archiver {
     /// As [`Self::check_archive`], but it reads the root in any case: the URL may lead elsewhere by
     /// now, such as after another folder was mounted.
     async fn confirm_archive(&self, archive: u64) -> Result<(), ArchiveError> {
-        let found = self.archive.root().await?.map(|root| root.id);
-        let seen = &mut self.shared.lock().seen_archive;
-        // An emptied prefix still gets new segments.
-        *seen = found.unwrap_or(if *seen == archive { archive } else { 0 });
-
-        if found != Some(archive) {
+        let seen = self.archive.root().await?.map_or(0, |root| root.id);
+        self.shared.lock().seen_archive = seen;
+        if seen != archive {
             let url = &self.settings.url;
             return Err(ArchiveError::Unsuitable(format!(
                 "{url} is not the controller's archive here; give all brokers the same url, and \

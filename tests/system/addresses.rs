@@ -5,10 +5,12 @@ use crate::replicas::{files, halve};
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 use weir_harness::{Addresses, Spawned, eventually, is_ready, programs};
+use weir_store::keys::incarnations::IDENTITY;
+use weir_store::rocks::RocksStore;
 
 /// Three brokers that a test starts one by one.
 struct Brokers {
@@ -33,13 +35,41 @@ impl Brokers {
     /// The first broker has no peers, and the second one does not know the third.
     async fn grown() -> Self {
         let mut brokers = Self::new();
-        brokers.start(0, &[]);
-        for (added, peers) in [(1, &[0, 1][..]), (2, &[0, 1, 2])] {
-            brokers.succeeds(&format!("cluster add b{added}")).await;
-            brokers.start(added, peers);
-        }
-        brokers.fill().await;
+        brokers.grow().await;
         brokers
+    }
+
+    async fn grow(&mut self) {
+        self.start(0, &[]);
+        for (added, peers) in [(1, &[0, 1][..]), (2, &[0, 1, 2])] {
+            self.succeeds(&format!("cluster add b{added}")).await;
+            self.start(added, peers);
+        }
+        self.fill().await;
+    }
+
+    fn kill_and_copy(&mut self, broker: usize) -> PathBuf {
+        self.running.remove(&broker);
+        let copy = self.folder.path().join("copy");
+        assert!(
+            Command::new("cp")
+                .arg("-a")
+                .arg(self.volume(broker))
+                .arg(&copy)
+                .status()
+                .unwrap()
+                .success()
+        );
+        copy
+    }
+
+    /// Returns the folder that has the former volume.
+    fn kill_and_mount(&mut self, broker: usize, other: &Path) -> PathBuf {
+        self.running.remove(&broker);
+        let former = other.with_added_extension("replaced");
+        fs::rename(self.volume(broker), &former).unwrap();
+        fs::rename(other, self.volume(broker)).unwrap();
+        former
     }
 
     async fn fill(&self) {
@@ -82,6 +112,13 @@ impl Brokers {
             failed => Err(failed),
         })
         .await
+    }
+
+    async fn id_of(&self, name: &str) -> Option<u64> {
+        let status = self.succeeds("cluster status -o json").await;
+        let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+        let broker = status["brokers"].as_array().unwrap().iter().find(|at| at["name"] == name)?;
+        Some(broker["id"].as_u64().unwrap())
     }
 
     async fn has_finding(&self, reason: &str) {
@@ -128,8 +165,7 @@ async fn a_broker_that_no_other_has_among_its_peers_returns_at_another_address()
 async fn a_member_without_peers_counts_as_rolled_back_after_an_accepted_loss() {
     let mut brokers = Brokers::grown().await;
     brokers.succeeds("topic create single --replicas 1 --partitions 3").await;
-    // A stop writes a checkpoint with all members, and a start writes the log to tables.
-    brokers.running.get_mut(&0).unwrap().terminate();
+    // A start writes the log to tables.
     brokers.start(0, &[]);
     brokers.succeeds("cluster health").await;
     brokers.succeeds("publish t last").await;
@@ -142,6 +178,70 @@ async fn a_member_without_peers_counts_as_rolled_back_after_an_accepted_loss() {
     let accepting = Spawned::new(brokers.command(0, &[]).args(["--accept-loss", write]));
     brokers.running.insert(0, accepting);
     brokers.has_finding("VolumeRolledBack").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_broker_of_a_grown_cluster_notices_a_copy_from_after_a_crash() {
+    let mut brokers = Brokers::grown().await;
+    brokers.succeeds("topic create single --replicas 1 --partitions 3").await;
+    let copy = brokers.kill_and_copy(0);
+    brokers.start(0, &[]);
+    brokers.succeeds("cluster health").await;
+
+    brokers.kill_and_mount(0, &copy);
+    brokers.start(0, &[]);
+    brokers.has_finding("VolumeRolledBack").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_from_before_the_cluster_has_grown_is_not_served_alone() {
+    for has_used_their_ids in [false, true] {
+        let mut brokers = Brokers::new();
+        brokers.start(0, &[]);
+        brokers.succeeds("topic create single --replicas 1").await;
+        let copy = brokers.kill_and_copy(0);
+        brokers.grow().await;
+
+        brokers.running.clear();
+        let newest = brokers.kill_and_mount(0, &copy);
+        brokers.start(0, &[0, 1, 2]);
+        if has_used_their_ids {
+            brokers.succeeds("topic create later --replicas 1 --partitions 8").await;
+        }
+
+        (1..3).for_each(|broker| brokers.start(broker, &[0, 1, 2]));
+        let marker = brokers.volume(0).join("db/outgrown");
+        eventually("it stops", async || fs::metadata(&marker)).await;
+        brokers.start(0, &[0, 1, 2]);
+        brokers.has_finding("VolumeRolledBack").await;
+
+        brokers.kill_and_mount(0, &newest);
+        brokers.start(0, &[]);
+        brokers.succeeds("cluster health").await;
+        assert!(brokers.succeeds("consume --topic t --until-end").await.contains("kept"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_was_removed_before_it_got_metadata_joins_again() {
+    let mut brokers = Brokers::grown().await;
+    brokers.succeeds("topic delete t --yes").await;
+    brokers.running.remove(&2);
+
+    let store = brokers.volume(2).join("db");
+    let identity = RocksStore::open(&store).unwrap().own(IDENTITY).unwrap().unwrap();
+    fs::remove_dir_all(&store).unwrap();
+    RocksStore::open(&store).unwrap().put_own(IDENTITY, &identity).unwrap();
+
+    let id = brokers.id_of("b2").await.unwrap();
+    brokers.succeeds(&format!("cluster drain {id}")).await;
+    eventually("it is removed", async || brokers.id_of("b2").await.map_or(Ok(()), Err)).await;
+
+    brokers.succeeds("cluster add b2").await;
+    let (code, _, error) = run_command(&mut brokers.command(2, &[0, 1, 2]), "");
+    assert!(code == 75 && error.contains("was removed from the cluster"), "{code}: {error}");
+    brokers.start(2, &[0, 1, 2]);
+    brokers.fill().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -75,6 +75,12 @@ impl Introductions {
         self.address(broker).is_some()
     }
 
+    /// Returns the members that the configured peers know.
+    pub(crate) async fn find_members(&self) -> Vec<BrokerId> {
+        self.ask(&MetadataState::default()).await;
+        self.known.lock().keys().copied().collect()
+    }
+
     async fn ask(&self, meta: &MetadataState) {
         let members =
             meta.brokers.values().filter(|b| b.phase() != Phase::Lost && b.name != self.name);

@@ -14,8 +14,9 @@ use link::Link;
 use parking_lot::RwLock;
 use queue::{FRAME_BYTES, QueueSender};
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tokio::runtime::Handle;
 use weir_core::effects::{
     Asleep, DamagedReplica, Effects, Envelope, LeaderAnnouncement, PeerMessage, Pulse,
@@ -33,6 +34,8 @@ pub use arrivals::Arrivals;
 
 /// Limit of the data streams to one peer. Further shards share them.
 const DATA_STREAMS_MAX: usize = 8;
+/// Time between the calls of a broker without metadata.
+const UNKNOWN_CALL_EVERY: Duration = Duration::from_secs(2);
 
 /// One of the streams to a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -97,6 +100,20 @@ impl Peers {
     /// Sets the callback for a volume that was rolled back and must not be used.
     pub fn on_rollback(&mut self, run: impl Fn() + Send + Sync + 'static) {
         self.rolled_back = Arc::new(run);
+    }
+
+    /// Calls the members until this broker has metadata. Nobody calls one that was removed before it got
+    /// any, so only their refusal can tell it.
+    pub async fn call_until_known(peers: Weak<Self>) {
+        loop {
+            tokio::time::sleep(UNKNOWN_CALL_EVERY).await;
+            let is_unknown = |peers: &Arc<Self>| peers.view.metadata().brokers.is_empty();
+            let Some(peers) = peers.upgrade().filter(is_unknown) else { return };
+
+            for member in peers.introductions.find_members().await {
+                peers.queue(member, Lane::Control, v1::PeerFrame::default());
+            }
+        }
     }
 
     /// Returns the sender for a shard of the core.

@@ -5,6 +5,7 @@
 use crate::dial::{self, Target};
 use crate::formation::Formation;
 use crate::introductions::{Introductions, members};
+use crate::outgrown::{self, has_reused};
 use crate::peers::Arrivals;
 use crate::remote::RemoteBrokers;
 use prost::Message as _;
@@ -54,6 +55,8 @@ pub struct PeerContext {
     pub transactions: weir_engine::transactions::Transactions,
     /// Counts of queues, and connections.
     pub survey: weir_engine::survey::Survey,
+    /// Called with a member that has joined after this volume was copied, if nobody else is known.
+    pub on_outgrown: Arc<dyn Fn(BrokerId) + Send + Sync>,
 }
 
 impl Deref for PeerContext {
@@ -163,6 +166,10 @@ impl Caller {
         connection.map(|connection| Self(connection.origin.clone())).ok_or_else(unknown).or_status()
     }
 
+    fn has_certificate(&self) -> bool {
+        matches!(&self.0.channel, Channel::Internal(Some(of)) if of.name.starts_with("broker:"))
+    }
+
     /// Refuses a caller whose certificate is not that of the broker `name`. The port decides
     /// whether callers need a certificate.
     pub(crate) fn check_name(&self, metrics: &Metrics, name: &str) -> Result<(), Error> {
@@ -189,9 +196,16 @@ async fn check_member(context: &PeerContext, caller: &Caller, from: BrokerId) ->
         }
         // a broker without metadata must accept its leader
         None if meta.brokers.is_empty() => None,
-        None if from.0 <= meta.last_id => Some(ErrorKind::Removed),
-        None => (!context.introductions.confirm_with_members(from, &meta).await)
-            .then_some(ErrorKind::NotAMember),
+        None if from.0 <= meta.last_id && !has_reused(&meta, from) => Some(ErrorKind::Removed),
+        None => {
+            let is_confirmed = context.introductions.confirm_with_members(from, &meta).await;
+            // Without such a proof, whoever reaches the port could stop a single broker.
+            let is_proven = is_confirmed || caller.has_certificate();
+            if is_proven && outgrown::is_shown_by(&context.driver, from).await {
+                (context.on_outgrown)(from);
+            }
+            (!is_confirmed).then_some(ErrorKind::NotAMember)
+        }
     };
     let Some(kind) = refused else { return Ok(()) };
     Err(Error::new(kind, format!("broker {from} is not a member of the cluster")))

@@ -45,6 +45,8 @@ const FORMAT_FILE: &str = "format";
 const REMOVED: &str = "removed";
 /// File with the reason why the previous store was renamed.
 const WHY_RENAMED: &str = "rename-reason";
+/// File in a store that is from before its cluster has grown from one broker.
+const OUTGROWN: &str = "outgrown";
 /// File that keeps disk space free for small writes.
 pub(crate) const RESERVE: &str = "reserve";
 
@@ -241,6 +243,31 @@ pub fn exit_after_removal(data: &Path, broker: u64, why: &str) -> ! {
         output::note(format_args!("weir-broker: {}: {error}", data.display()));
     }
     exit::exit(EXIT_RESTART)
+}
+
+/// Exits because the call of a later member has shown the store to be an old copy. The next starts
+/// treat it as rolled back.
+pub(crate) fn exit_outgrown(data: &Path, caller: u64) -> ! {
+    let marker = database(data).join(OUTGROWN);
+    let why = format!("this volume was rolled back to before broker {caller} joined the cluster");
+    output::note(format_args!("weir-broker: {why}; it serves no client any more"));
+    if let Err(error) = write_synced(&marker, &why) {
+        output::note(format_args!("weir-broker: {}: {error}", marker.display()));
+    }
+    exit::exit(EXIT_RESTART)
+}
+
+/// Returns true after [`exit_outgrown`], and logs the remedies.
+pub(crate) fn is_outgrown(data: &Path) -> bool {
+    let marker = database(data).join(OUTGROWN);
+    let Ok(why) = std::fs::read_to_string(&marker) else { return false };
+    tracing::error!(
+        "{}. Attach the newest volume, or name the others in --peers to be rebuilt from them. \
+         If they are gone for good, delete {} to continue alone without their records",
+        why.trim(),
+        marker.display()
+    );
+    true
 }
 
 /// Returns whether other brokers can replace everything in this broker's store.

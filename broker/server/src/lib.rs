@@ -152,8 +152,11 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let formation = Arc::new(identity::open(me.clone(), peers, expected, store.clone(), dialer)?);
     check_cluster(&config, &formation.identity())?;
     // before the peer port is served, where another broker may assign an id
-    let has_id = formation.identity().broker_id != 0;
-    let origin = if has_id { IdOrigin::EarlierProcess } else { IdOrigin::ThisProcess };
+    let origin = match formation.identity().broker_id {
+        0 => IdOrigin::ThisProcess,
+        _ if data_dir::is_outgrown(&config.data) => IdOrigin::Outgrown,
+        _ => IdOrigin::EarlierProcess,
+    };
     store.handle_accepted_loss(|| {
         identity::mark_rolled_back(&store, BrokerId(formation.identity().broker_id))
     })?;
@@ -183,7 +186,9 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let gateway = weir_gateway::Gateway::new(api.clone(), connector.clone());
     let context = GrpcContext::new(gateway, logging::set_filter, ports.report());
     let context = context.with_relay(connector);
+    let data = config.data.clone();
     let _ = for_peers.set(service::PeerContext {
+        on_outgrown: Arc::new(move |caller| data_dir::exit_outgrown(&data, caller.0)),
         filters: api.subscriptions.filters.clone(),
         inboxes: api.inboxes.clone(),
         transactions: api.transactions.clone(),
@@ -351,6 +356,7 @@ fn start_core(
         data_dir::exit_after_removal(&data, broker.0, "has a volume that was rolled back")
     });
     let peers = Arc::new(peers);
+    exit::spawn("the caller of the members", Peers::call_until_known(Arc::downgrade(&peers)));
     let store: Arc<dyn Store> = store;
     driver::start(&driver, shards, &store, &view, metrics, |shard| peers.sender(shard))?;
     Ok((view, driver))

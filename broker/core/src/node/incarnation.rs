@@ -27,13 +27,16 @@ use crate::machine::metadata::state::{MetadataState, Phase};
 use crate::storage::WriteOp;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Which process has received a broker's id.
+/// Which process has received a broker's id, and so how old its data may be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdOrigin {
     /// This one, by forming or joining a cluster. No other process has voted under the id.
     ThisProcess,
     /// An earlier one. Even a store without replicas may be an old copy.
     EarlierProcess,
+    /// An earlier one, which found that the data is from before its cluster has grown; see
+    /// [`is_outgrown_by`].
+    Outgrown,
 }
 
 /// Conclusion from the answers so far.
@@ -135,6 +138,8 @@ pub(super) struct Guard {
     startup: Startup,
     /// Incarnation of this broker's data, on its disk.
     own: Incarnation,
+    /// See [`IdOrigin::Outgrown`].
+    is_outgrown: bool,
     /// The next incarnation and the round that writes it; round 0 until that is created.
     writing: Option<(u64, Incarnation)>,
     /// Time of the last mark, monotonic ms.
@@ -169,12 +174,14 @@ impl Guard {
         origin: IdOrigin,
         seed: u64,
     ) -> Self {
-        let own =
-            incarnations.iter().find(|(b, _)| *b == me).map_or(Incarnation::default(), |(_, i)| *i);
+        // The start that found it out has raised the stored incarnation.
+        let is_outgrown = origin == IdOrigin::Outgrown;
+        let stored = incarnations.iter().find(|(b, _)| *b == me && !is_outgrown);
+        let own = stored.map_or(Incarnation::default(), |(_, i)| *i);
         let newest = incarnations.iter().copied().filter(|(b, _)| *b != me).collect();
         let fresh = origin == IdOrigin::ThisProcess && empty && own == Incarnation::default();
         let startup = if fresh { Startup::TakingPart } else { Startup::Asking };
-        Self { me, startup, own, nonce: mix(seed), newest, ..Self::default() }
+        Self { me, startup, own, is_outgrown, nonce: mix(seed), newest, ..Self::default() }
     }
 
     pub(super) fn startup(&self) -> Startup {
@@ -269,6 +276,7 @@ impl Guard {
             Vec::from_iter(replicas.filter(|at| !at.learner).map(|at| BrokerId(at.broker)));
         match judge(self.me, self.own, meta.version, &members, &voters, &self.answers, waited) {
             Judgement::Wait => return,
+            Judgement::Newest if self.is_outgrown => return,
             Judgement::WaitForWitnesses(witnesses) => {
                 if tick >= ALARM_TICKS && !std::mem::replace(&mut self.has_alarmed, true) {
                     out.alarms.push(Alarm::WitnessesSilent { broker: self.me, witnesses });
@@ -462,6 +470,13 @@ impl Guard {
     }
 }
 
+/// Returns true if a call by a broker of the same cluster proves that the current metadata of a single
+/// broker is an old copy. Nobody else can have given the caller its id. After an accepted loss, the
+/// caller may be from the part that was given up.
+pub fn is_outgrown_by(meta: &MetadataState, caller: BrokerId) -> bool {
+    meta.brokers.len() == 1 && caller.0 > meta.last_id && meta.losses.is_empty()
+}
+
 /// Members of the cluster, which can answer queries. A drained broker that has left the metadata group
 /// is none: it may be gone for good, although this disk lacks the commit of its removal.
 pub(crate) fn members(meta: &MetadataState) -> impl Iterator<Item = BrokerId> {
@@ -477,6 +492,7 @@ pub(crate) fn members(meta: &MetadataState) -> impl Iterator<Item = BrokerId> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::machine::metadata::state::Broker;
     use proptest::prelude::*;
 
     const ME: BrokerId = BrokerId(1);
@@ -596,6 +612,23 @@ mod tests {
         guard.add_answer(BrokerId(2), naming(8, &[5, 2]), &mut out);
         guard.decide(&meta, 2 * ALARM_TICKS, &mut Vec::new(), &mut out);
         assert_eq!(guard.startup(), Startup::Recording);
+    }
+
+    #[test]
+    fn outgrown_data_is_never_used_although_its_metadata_has_no_other_broker() {
+        let meta = MetadataState::form("c", &[Broker { id: ME.0, ..Default::default() }]);
+        assert!(is_outgrown_by(&meta, BrokerId(meta.last_id + 1)));
+        assert!(!is_outgrown_by(&meta, BrokerId(meta.last_id)));
+
+        let mut guard = Guard::open(ME, &[(ME, Incarnation(9))], false, IdOrigin::Outgrown, 0);
+        let mut out = Effects::default();
+        guard.decide(&meta, WAIT_TICKS, &mut Vec::new(), &mut out);
+        assert_eq!(guard.startup(), Startup::Asking);
+
+        guard.add_answer(BrokerId(2), answer(5, true), &mut out);
+        guard.decide(&meta, WAIT_TICKS, &mut Vec::new(), &mut out);
+        let known_by = BrokerId(2);
+        assert_eq!(guard.startup(), Startup::RolledBack { newest: Incarnation(5), known_by });
     }
 
     #[test]

@@ -119,11 +119,18 @@ impl Node {
 
     /// Applies the committed entries of a replica that was just opened, if they exceed its share of
     /// the memory. Otherwise a start after a crash would hold those of all replicas at once.
+    ///
+    /// Those of the metadata are always applied before the broker takes part. Its checkpoint may
+    /// lack the members that know whether this volume is an old copy.
     fn replay(&mut self, mut group: Replica, tail_bytes_max: u64) -> Result<Replica, StoreError> {
-        if group.id() != METADATA_GROUP && group.log().tail().bytes() > tail_bytes_max {
+        let is_metadata = group.id() == METADATA_GROUP;
+        let is_large = !is_metadata && group.log().tail().bytes() > tail_bytes_max;
+        if is_large || is_metadata && !self.takes_part() {
             let mut parts = Vec::new();
             group.process_ready(&mut self.ops, &mut parts, &mut self.out)?;
             assert!(parts.is_empty(), "Raft has had no input, so it waits for no write");
+        }
+        if is_large {
             group.evict(tail_bytes_max, &mut self.ops);
         }
         Ok(group)
@@ -141,8 +148,8 @@ impl Node {
         self.configure(id);
     }
 
-    /// The metadata of the newest checkpoint. A replica that waits for a repair needs it, too, in
-    /// order to find the other brokers.
+    /// The committed metadata on the disk. A replica that waits for a repair has only that of its
+    /// newest checkpoint, which it needs in order to find the other brokers.
     pub(super) fn stored_metadata(&self) -> Option<Arc<MetadataState>> {
         let Some(stored) = self.repairs.to_open.get(&METADATA_GROUP) else {
             return self.groups.get(&METADATA_GROUP)?.machine().metadata().cloned();

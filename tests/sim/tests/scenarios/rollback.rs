@@ -62,6 +62,22 @@ fn a_copy_from_before_a_founders_first_sync_is_detected() {
 }
 
 #[test]
+fn a_copy_whose_newest_checkpoint_has_a_single_broker_is_detected() {
+    let (mut world, first) = (World::new(1, 1, 1), BrokerId(1));
+    world.run(1_000, Faults::None);
+    ["second", "third"].into_iter().for_each(|name| world.add_broker(name));
+    world.run(8_000, Faults::None);
+    assert_eq!(world.taking_part().len(), 3);
+
+    world.copy_volume(first);
+    world.run(8_000, Faults::None);
+    world.roll_back(first);
+    world.run(5_000, Faults::None);
+    assert!(matches!(world.alarms[..], [Alarm::RolledBack { .. }, ..]), "{:?}", world.alarms);
+    assert!(!world.taking_part().contains(&first));
+}
+
+#[test]
 fn a_copy_from_before_a_joiners_first_metadata_is_detected() {
     for seed in 0..10 {
         let mut world = healthy(seed, 2_000);

@@ -356,7 +356,8 @@ impl Planner<'_> {
     }
 
     /// Of some members, chooses the one to remove: a silent one, then one with a full disk or a
-    /// damaged store, then one of the fullest rack, then a follower, and of those the one with the most replicas.
+    /// damaged store, then one of the fullest rack, then a follower, and of those the one with the
+    /// most replicas.
     fn most_dispensable(
         &self,
         among: impl Iterator<Item = BrokerId>,

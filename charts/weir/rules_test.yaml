@@ -472,8 +472,20 @@ tests:
       - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="rolling", severity="warning", kind="broker", reason="BrokerDown"}', values: '1x30'}
       - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="rolling", severity="warning", kind="cluster", reason="UnderReplicated"}', values: '1x30'}
       - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="rolling", severity="critical", kind="topic", reason="Leaderless"}', values: '_ 1 stale _x27'}
+      - {series: 'weir_operator_condition{namespace="weir", kind="StreamCluster", resource_namespace="shop", name="rolling", type="Progressing", status="True", reason="Rolling", needs_action="false"}', values: '1x20 stale'}
+      - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="stopped", severity="warning", kind="broker", reason="BrokerDown"}', values: '1x30'}
+      - {series: 'up{namespace="shop", pod="stopped-broker-0", weir_cluster="stopped"}', values: '0x30'}
       - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="new", severity="critical", kind="cluster", reason="Unreachable"}', values: '1x30'}
     alert_rule_test:
+      - {eval_time: 24m, alertname: WeirBrokerAbsent}
+      - eval_time: 25m
+        alertname: WeirBrokerAbsent
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: rolling, reason: BrokerDown}
+            exp_annotations:
+              summary: "Weir broker runs, but is missed"
+              description: "shop/rolling has had the finding BrokerDown for four minutes, outside a roll."
+              runbook_url: docs/runbook.md#weirbrokerabsent
       - {eval_time: 1m, alertname: WeirCriticalFinding}
       - {eval_time: 3m, alertname: WeirWarningFinding}
       - eval_time: 3m

@@ -477,15 +477,6 @@ tests:
       - {series: 'up{namespace="shop", pod="stopped-broker-0", weir_cluster="stopped"}', values: '0x30'}
       - {series: 'weir_operator_findings{namespace="weir", cluster_namespace="shop", cluster="new", severity="critical", kind="cluster", reason="Unreachable"}', values: '1x30'}
     alert_rule_test:
-      - {eval_time: 24m, alertname: WeirBrokerAbsent}
-      - eval_time: 25m
-        alertname: WeirBrokerAbsent
-        exp_alerts:
-          - exp_labels: {severity: warning, namespace: shop, weir_cluster: rolling, reason: BrokerDown}
-            exp_annotations:
-              summary: "Weir broker runs, but is missed"
-              description: "shop/rolling has had the finding BrokerDown for four minutes, outside a roll."
-              runbook_url: docs/runbook.md#weirbrokerabsent
       - {eval_time: 1m, alertname: WeirCriticalFinding}
       - {eval_time: 3m, alertname: WeirWarningFinding}
       - eval_time: 3m
@@ -503,6 +494,19 @@ tests:
             exp_annotations:
               summary: "Weir cluster is at risk"
               description: "shop/default has had the finding ArchiveInUse for four minutes."
+              runbook_url: docs/runbook.md#weirwarningfinding
+      - eval_time: 25m
+        alertname: WeirWarningFinding
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: default, reason: ArchiveInUse}
+            exp_annotations:
+              summary: "Weir cluster is at risk"
+              description: "shop/default has had the finding ArchiveInUse for four minutes."
+              runbook_url: docs/runbook.md#weirwarningfinding
+          - exp_labels: {severity: warning, namespace: shop, weir_cluster: rolling, reason: BrokerDown}
+            exp_annotations:
+              summary: "Weir cluster is at risk"
+              description: "shop/rolling has had the finding BrokerDown for four minutes."
               runbook_url: docs/runbook.md#weirwarningfinding
   # after a scale-down: the removed pod had reported two brokers
   - interval: 1m

@@ -6989,11 +6989,17 @@ spec:
             description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the finding {{ $labels.reason }} for two minutes."
             runbook_url: https://runbook.example/weir#weircriticalfinding
         - alert: WeirWarningFinding
-          # Some broker is missing throughout a healthy roll. Missing brokers and faults of the spec have other alerts.
+          # Some broker is missing throughout a healthy roll. Missing replicas and faults of the spec have their own alerts.
+          # So has a missing broker, unless its pod responds to Prometheus.
           expr: >-
             max by (namespace, weir_cluster, reason) (label_replace(label_replace(
             weir_operator_findings{severity="warning", kind!="spec", reason!~"BrokerDown|AddressUnreachable|UnderReplicated|MetadataUnderReplicated"},
-            "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
+            "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")
+            or label_replace(label_replace(weir_operator_findings{severity="warning", reason=~"BrokerDown|AddressUnreachable"},
+            "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")
+            unless on (namespace, weir_cluster) (ALERTS{alertname="WeirBrokerDown"} or label_replace(label_replace(
+            weir_operator_condition{kind="StreamCluster", type="Progressing", reason=~"Rolling|Forming"},
+            "namespace", "$1", "resource_namespace", "(.+)"), "weir_cluster", "$1", "name", "(.+)"))) > 0
           for: 4m
           labels:
             severity: warning
@@ -7001,22 +7007,6 @@ spec:
             summary: "Weir cluster is at risk"
             description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the finding {{ $labels.reason }} for four minutes."
             runbook_url: https://runbook.example/weir#weirwarningfinding
-        - alert: WeirBrokerAbsent
-          # WeirBrokerDown misses a pod that responds to Prometheus, but not to the other brokers or the operator.
-          expr: >-
-            max by (namespace, weir_cluster, reason) (label_replace(label_replace(
-            weir_operator_findings{severity="warning", reason=~"BrokerDown|AddressUnreachable"},
-            "namespace", "$1", "cluster_namespace", "(.+)"), "weir_cluster", "$1", "cluster", "(.+)")) > 0
-            unless on (namespace, weir_cluster) (ALERTS{alertname="WeirBrokerDown"} or label_replace(label_replace(
-            weir_operator_condition{kind="StreamCluster", type="Progressing", reason=~"Rolling|Forming"},
-            "namespace", "$1", "resource_namespace", "(.+)"), "weir_cluster", "$1", "name", "(.+)"))
-          for: 4m
-          labels:
-            severity: warning
-          annotations:
-            summary: "Weir broker runs, but is missed"
-            description: "{{ $labels.namespace }}/{{ $labels.weir_cluster }} has had the finding {{ $labels.reason }} for four minutes, outside a roll."
-            runbook_url: https://runbook.example/weir#weirbrokerabsent
         - alert: WeirResourceNotReady
           # The namespace is that of the resources. Faults of their cluster have their own alerts, and an expiry is intended.
           expr: >-

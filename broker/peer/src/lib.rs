@@ -7,7 +7,6 @@ pub mod dial;
 pub mod formation;
 pub mod forwarding;
 pub mod introductions;
-mod outgrown;
 pub mod peers;
 pub mod remote;
 pub mod service;

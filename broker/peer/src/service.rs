@@ -5,7 +5,6 @@
 use crate::dial::{self, Target};
 use crate::formation::Formation;
 use crate::introductions::{Introductions, members};
-use crate::outgrown::{self, has_reused};
 use crate::peers::Arrivals;
 use crate::remote::RemoteBrokers;
 use prost::Message as _;
@@ -16,6 +15,8 @@ use tonic::{Request, Response, Status, Streaming};
 use weir_core::ids::{BrokerId, SubscriptionId};
 use weir_core::machine::metadata::command::{Command, CommandKind};
 use weir_core::machine::metadata::state::{Broker, Phase};
+use weir_core::node::Node;
+use weir_core::node::outgrown::is_outgrown_by;
 use weir_engine::Engine;
 use weir_engine::Inboxes;
 use weir_engine::auth::audit::{Event, Kind, Outcome};
@@ -188,6 +189,7 @@ impl Caller {
 /// Refuses a sender that is not, or no longer, a member of the cluster.
 async fn check_member(context: &PeerContext, caller: &Caller, from: BrokerId) -> Result<(), Error> {
     let meta = context.view.metadata();
+    let may_be_outgrown = is_outgrown_by(&meta, context.view.broker, from);
     // ids only grow: a missing one up to the newest was removed; a higher one may have joined since
     let refused = match meta.broker(from) {
         Some(broker) => {
@@ -196,12 +198,12 @@ async fn check_member(context: &PeerContext, caller: &Caller, from: BrokerId) ->
         }
         // a broker without metadata must accept its leader
         None if meta.brokers.is_empty() => None,
-        None if from.0 <= meta.last_id && !has_reused(&meta, from) => Some(ErrorKind::Removed),
+        None if from.0 <= meta.last_id && !may_be_outgrown => Some(ErrorKind::Removed),
         None => {
             let is_confirmed = context.introductions.confirm_with_members(from, &meta).await;
             // Without such a proof, whoever reaches the port could stop a single broker.
             let is_proven = is_confirmed || caller.has_certificate();
-            if is_proven && outgrown::is_shown_by(&context.driver, from).await {
+            if may_be_outgrown && is_proven && is_core_outgrown_by(context, from).await {
                 (context.on_outgrown)(from);
             }
             (!is_confirmed).then_some(ErrorKind::NotAMember)
@@ -209,6 +211,14 @@ async fn check_member(context: &PeerContext, caller: &Caller, from: BrokerId) ->
     };
     let Some(kind) = refused else { return Ok(()) };
     Err(Error::new(kind, format!("broker {from} is not a member of the cluster")))
+}
+
+/// The view, or the metadata just after a start, may lack a broker that has joined.
+async fn is_core_outgrown_by(context: &PeerContext, caller: BrokerId) -> bool {
+    let check = move |node: &Node| {
+        node.has_current_metadata() && is_outgrown_by(node.metadata(), node.broker(), caller)
+    };
+    context.driver.inspect(check).await.unwrap_or(false)
 }
 
 /// Passes the messages of a peer to the core until the stream ends or the peer is removed. Returns

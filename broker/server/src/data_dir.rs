@@ -239,19 +239,20 @@ pub fn exit_after_removal(data: &Path, broker: u64, why: &str) -> ! {
         "weir-broker: broker {broker} {why}; the next start renames its store, \
          and the broker can then join again under a new id"
     ));
-    if let Err(error) = write_synced(&data.join(REMOVED), &format!("broker {broker} {why}")) {
-        output::note(format_args!("weir-broker: {}: {error}", data.display()));
-    }
-    exit::exit(EXIT_RESTART)
+    mark_and_exit(&data.join(REMOVED), &format!("broker {broker} {why}"))
 }
 
 /// Exits because the call of a later member has shown the store to be an old copy. The next starts
 /// treat it as rolled back.
 pub(crate) fn exit_outgrown(data: &Path, caller: u64) -> ! {
-    let marker = database(data).join(OUTGROWN);
     let why = format!("this volume was rolled back to before broker {caller} joined the cluster");
     output::note(format_args!("weir-broker: {why}; it serves no client any more"));
-    if let Err(error) = write_synced(&marker, &why) {
+    mark_and_exit(&database(data).join(OUTGROWN), &why)
+}
+
+/// Leaves a file that tells the next start why this process has ended.
+fn mark_and_exit(marker: &Path, why: &str) -> ! {
+    if let Err(error) = write_synced(marker, why) {
         output::note(format_args!("weir-broker: {}: {error}", marker.display()));
     }
     exit::exit(EXIT_RESTART)

@@ -35,7 +35,7 @@ pub enum IdOrigin {
     /// An earlier one. Even a store without replicas may be an old copy.
     EarlierProcess,
     /// An earlier one, which found that the data is from before its cluster has grown; see
-    /// [`is_outgrown_by`].
+    /// [`is_outgrown_by`](super::outgrown::is_outgrown_by).
     Outgrown,
 }
 
@@ -470,13 +470,6 @@ impl Guard {
     }
 }
 
-/// Returns true if a call by a broker of the same cluster proves that the current metadata of a single
-/// broker is an old copy. Nobody else can have given the caller its id. After an accepted loss, the
-/// caller may be from the part that was given up.
-pub fn is_outgrown_by(meta: &MetadataState, caller: BrokerId) -> bool {
-    meta.brokers.len() == 1 && caller.0 > meta.last_id && meta.losses.is_empty()
-}
-
 /// Members of the cluster, which can answer queries. A drained broker that has left the metadata group
 /// is none: it may be gone for good, although this disk lacks the commit of its removal.
 pub(crate) fn members(meta: &MetadataState) -> impl Iterator<Item = BrokerId> {
@@ -617,9 +610,6 @@ mod tests {
     #[test]
     fn outgrown_data_is_never_used_although_its_metadata_has_no_other_broker() {
         let meta = MetadataState::form("c", &[Broker { id: ME.0, ..Default::default() }]);
-        assert!(is_outgrown_by(&meta, BrokerId(meta.last_id + 1)));
-        assert!(!is_outgrown_by(&meta, BrokerId(meta.last_id)));
-
         let mut guard = Guard::open(ME, &[(ME, Incarnation(9))], false, IdOrigin::Outgrown, 0);
         let mut out = Effects::default();
         guard.decide(&meta, WAIT_TICKS, &mut Vec::new(), &mut out);

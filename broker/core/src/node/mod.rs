@@ -23,7 +23,7 @@
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `transactions.rs` | requests about transactions, and the messages of their channels |
 //! | `volatile.rs`, `memory_topics.rs` | the replicas of memory topics, and their memory |
-//! | `incarnation.rs` | the guard against rolled-back volumes |
+//! | `incarnation.rs`, `outgrown.rs` | the guard against rolled-back volumes |
 //! | `replacement.rs` | whether the cluster can give up the data of a broker |
 //! | `shards.rs`, `handoffs.rs`, `vitals.rs`, `held_rounds.rs` | several nodes as one broker |
 //!
@@ -52,6 +52,7 @@ mod memory_topics;
 mod messages;
 mod neighbours;
 mod outages;
+pub mod outgrown;
 mod pace;
 mod progress;
 mod pulses;

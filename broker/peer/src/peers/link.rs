@@ -12,6 +12,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::Broker;
+use weir_core::node::outgrown::is_outgrown_by;
 use weir_engine::error::ErrorKind;
 use weir_engine::runtime::view::BrokerView;
 use weir_proto::v1;
@@ -48,7 +49,8 @@ impl Link {
             let meta = self.view.metadata();
             let member = meta.broker(self.to);
             let named = member.map(|member| self.address_of(member, failed));
-            if named.is_none() && self.to.0 <= meta.last_id {
+            let may_be_outgrown = || is_outgrown_by(&meta, self.view.broker, self.to);
+            if named.is_none() && self.to.0 <= meta.last_id && !may_be_outgrown() {
                 return; // the peer was removed
             }
             if named.is_none() {

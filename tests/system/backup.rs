@@ -187,7 +187,7 @@ async fn unfinished_restore(cluster: &Cluster, client: &Client, backup: &[u8]) -
 }
 
 /// Publishes messages of 1 KiB to `t` that a backup can hardly compress.
-fn publish_mib(cluster: &Cluster, mib: usize) {
+pub(crate) fn publish_mib(cluster: &Cluster, mib: usize) {
     let line = |_| String::from_iter((0..1_024).map(|_| fastrand::alphanumeric()).chain(['\n']));
     let lines: String = (0..1_024).map(line).collect();
     let mut publish = Spawned::new(
@@ -427,6 +427,27 @@ async fn logs_that_start_late_or_have_gaps_keep_their_offsets_and_expire_by_thei
     let builder = to.stop();
     let (_restarted, copy) = launch(builder);
     assert_equal_logs(&source, &copy, "gaps", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_names_the_topics_and_subscriptions_whose_records_expire_at_once() {
+    let (cluster, _) = empty(1);
+    for topic in ["short", "long"] {
+        good(&cluster, &["topic", "create", topic, "--replicas=1", "--retention=1h"], "");
+        good(&cluster, &["subscription", "create", topic, "--topic", topic], "");
+        good(&cluster, &["publish", topic, "old"], "");
+    }
+    let backup = file(&cluster, "full");
+    good(&cluster, &["backup", &backup], "");
+    tokio::time::sleep(std::time::Duration::from_millis(1_100)).await;
+
+    let (to, _) = empty(1);
+    good(&to, &["topic", "create", "short", "--replicas=1", "--retention=1s"], "");
+    good(&to, &["subscription", "create", "short", "--topic=short", "--message-ttl=1s"], "");
+    let said = notes(&to, &["restore", &backup]);
+    for end in ["a longer one: default/short\n", "a messageTtl: default/short\n"] {
+        assert!(said.contains(end), "{said}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,6 @@
 //! Brokers on small file systems that become full. Mounting them needs root.
 
+use crate::backup::publish_mib;
 use crate::cluster::writer::{Writer, check};
 use crate::cluster::{
     in_sync, launch, leader, make_subscription, make_topic, publish_all, read_all, run, weir,
@@ -241,6 +242,32 @@ async fn a_broker_survives_the_smallest_disk_full_of_large_messages_and_starts_a
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_survives_the_smallest_disk_full_of_small_messages_and_starts_again() {
     fill_with_messages(800, 256).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_that_does_not_fit_says_so_and_frees_the_disk() {
+    let (source, client) = launch(Cluster::builder());
+    make_topic(&client, "t", 1, 1).await;
+    publish_mib(&source, 96);
+    let backup = source.data.path().join("backup").display().to_string();
+    weir(&source, &["backup", &backup]);
+
+    let down = Cluster::builder();
+    let small = SmallDisk::mount(down.data.path().to_owned(), DISK_MIB_MIN);
+    let (cluster, client) = launch(down);
+    make_topic(&client, "live", 1, 1).await;
+    small.leave(128);
+
+    let (code, _, error) = run(&cluster, &["restore", &backup], "");
+    assert!(code == 1 && error.contains("do not fit on the brokers' disks"), "{code}: {error}");
+    eventually("the other topic accepts records", async || {
+        publish(&client, "live", Duration::from_secs(3)).await
+    })
+    .await;
+
+    let down = cluster.kill_all();
+    drop(small);
+    drop(down);
 }
 
 /// Fills the smallest disk with two topics in turn, and deletes one. `options` are those of

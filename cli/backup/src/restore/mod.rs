@@ -2,6 +2,7 @@
 //! are committed only after the last checksum, and deleted after any error.
 
 mod as_of;
+mod expiry;
 mod generated;
 mod parts;
 mod paused;
@@ -19,13 +20,15 @@ use crate::calls::{self, has_reason, service};
 use crate::format::{Catalog, LogId, Reader, Subscription};
 use crate::{Recall, SharedObserver, Summary};
 use anyhow::{Context as _, anyhow, bail, ensure};
+use expiry::Expiry;
 use futures::future::BoxFuture;
 use parts::{Outcome, Part};
 use paused::Paused;
 use std::collections::{BTreeSet, HashMap};
 use std::io::{PipeReader, Read};
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use weir_backup_file::{Location, on_thread};
@@ -41,6 +44,8 @@ pub(crate) const NOT_ABORTED: &str =
 const PIPELINED_MAX: usize = 3;
 /// Limit of the attempts to commit while topics with restored names are being created.
 const COMMITS_MAX: usize = 5;
+/// Time for which a part waits for disk space. All topics refuse messages until the restore is aborted.
+const DISK_FULL_MAX: Duration = Duration::from_secs(5);
 
 /// What is restored.
 #[derive(Clone, Debug, Default)]
@@ -252,8 +257,13 @@ impl Restore<'_> {
         }
         let (sender, parts) = mpsc::channel(1);
         let read = on_thread(move |runtime| parts::read(plan, runtime, sender));
-        let (outcome, ()) = tokio::try_join!(read, self.send(parts, observer))?;
+        let (outcome, expiry) = tokio::try_join!(read, self.send(parts, observer))?;
         outcome.notes.iter().for_each(|text| observer.note(text.clone()));
+        if self.recall.is_none() {
+            let mut kept = outcome.offsets.clone();
+            kept.retain(|log, _| !outcome.deleted.contains(&log.topic));
+            expiry.warnings(&kept).into_iter().for_each(|text| observer.note(text));
+        }
         for topic in self.catalog.topics.iter().filter(|t| outcome.deleted.contains(&t.id)) {
             observer.note(format!(
                 "topic {} was deleted during the backup, and is left out",
@@ -375,7 +385,8 @@ impl Restore<'_> {
         &self,
         mut parts: mpsc::Receiver<Part>,
         observer: &SharedObserver,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Expiry> {
+        let mut expiry = Expiry::new(&self.catalog, &self.client.cluster(), weir_proto::now_ms());
         let mut windows = HashMap::<LogId, Arc<Semaphore>>::new();
         let mut sending = JoinSet::<anyhow::Result<()>>::new();
         loop {
@@ -388,6 +399,7 @@ impl Restore<'_> {
                 part = parts.recv() => part,
             };
             let Some(Part { log, mut request, memory }) = part else { break };
+            expiry.add(log, &request);
             let window =
                 windows.entry(log).or_insert_with(|| Arc::new(Semaphore::new(PIPELINED_MAX)));
             let place = window.clone().acquire_owned().await?;
@@ -402,14 +414,7 @@ impl Restore<'_> {
             let observer = observer.clone();
             sending.spawn(async move {
                 let _held = (memory, place);
-                let sent = calls::at_leader(&client, &to, |channel| {
-                    let request = request.clone();
-                    async move { service(channel).restore_part(request).await }
-                });
-                sent.await.map_err(|error| match has_reason(&error, "NO_TOPIC") {
-                    true => anyhow!("the restore was aborted, or a later one has replaced it"),
-                    false => error.into(),
-                })?;
+                send_part(&client, &to, &request).await?;
                 observer.copied(request.batches.iter().map(|b| b.batch.len() as u64).sum());
                 Ok(())
             });
@@ -417,7 +422,7 @@ impl Restore<'_> {
         while let Some(sent) = sending.join_next().await {
             sent??;
         }
-        Ok(())
+        Ok(expiry)
     }
 
     /// Sets the offsets of groups before the commit. They refer to the id of a topic, which stays.
@@ -510,6 +515,35 @@ impl Restore<'_> {
         let cluster = self.client.connect(calls::WITHIN).await?;
         let ids: BTreeSet<u64> = self.staged_ids.values().copied().collect();
         Ok(cluster.metadata.topics.iter().any(|t| !t.internal && ids.contains(&t.id)))
+    }
+}
+
+async fn send_part(
+    client: &Client,
+    to: &v1::BackupPartition,
+    request: &v1::RestorePartRequest,
+) -> anyhow::Result<()> {
+    // With an archive, uploads free the disks.
+    let has_archive = client.cluster().metadata.archive.is_some();
+    let full_since = &OnceLock::new();
+    let attempt = |channel| async move {
+        let status = match service(channel).restore_part(request.clone()).await {
+            Err(status) if has_reason(&status.clone().into(), "DISK_FULL") => status,
+            answer => return answer,
+        };
+        if has_archive || full_since.get_or_init(Instant::now).elapsed() < DISK_FULL_MAX {
+            return Err(status);
+        }
+        Err(tonic::Status::failed_precondition(
+            "the records do not fit on the brokers' disks; enlarge the volumes, or add brokers",
+        ))
+    };
+
+    match calls::at_leader(client, to, attempt).await {
+        Err(error) if has_reason(&error, "NO_TOPIC") => {
+            bail!("the restore was aborted, or a later one has replaced it")
+        }
+        sent => Ok(sent.map(drop)?),
     }
 }
 

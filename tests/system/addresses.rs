@@ -8,7 +8,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
-use weir_harness::{Addresses, Spawned, eventually, is_ready, programs};
+use weir_client::Client;
+use weir_harness::{Addresses, PATIENCE, Spawned, eventually, is_ready, programs};
 use weir_store::keys::incarnations::IDENTITY;
 use weir_store::rocks::RocksStore;
 
@@ -186,11 +187,38 @@ async fn the_first_broker_of_a_grown_cluster_notices_a_copy_from_after_a_crash()
     brokers.succeeds("topic create single --replicas 1 --partitions 3").await;
     let copy = brokers.kill_and_copy(0);
     brokers.start(0, &[]);
+    brokers.succeeds("topic create later --replicas 3 --partitions 1").await;
     brokers.succeeds("cluster health").await;
 
     brokers.kill_and_mount(0, &copy);
     brokers.start(0, &[]);
     brokers.has_finding("VolumeRolledBack").await;
+
+    let client = || Client::new(&brokers.at[0].client.to_string()).unwrap();
+    eventually("it knows that it was rolled back", async || {
+        let metadata = &client().refresh().await.ok()?.metadata;
+        (!metadata.rolled_back_brokers.is_empty()).then_some(())
+    })
+    .await;
+    assert!(client().connect(PATIENCE).await.unwrap().topic("default/later").is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_on_the_volume_of_another_cluster_does_not_count_as_a_member() {
+    let mut other = Brokers::formed().await;
+    other.running.clear();
+
+    let mut brokers = Brokers::formed().await;
+    brokers.kill_and_mount(1, &other.volume(1));
+    brokers.start(1, &[0, 1, 2]);
+
+    let server = format!("--server={}", brokers.at[0].client);
+    eventually("the cause is named", async || {
+        let mut weir = Command::new(programs().join("weir"));
+        let (_, output, _) = run_command(weir.args(["cluster", "health", &server]), "");
+        if output.contains("check its volume") { Ok(()) } else { Err(output) }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,6 +227,7 @@ async fn a_volume_from_before_the_cluster_has_grown_is_not_served_alone() {
         let mut brokers = Brokers::new();
         brokers.start(0, &[]);
         brokers.succeeds("topic create single --replicas 1").await;
+        brokers.succeeds("cluster add b1").await;
         let copy = brokers.kill_and_copy(0);
         brokers.grow().await;
 
@@ -207,6 +236,7 @@ async fn a_volume_from_before_the_cluster_has_grown_is_not_served_alone() {
         brokers.start(0, &[0, 1, 2]);
         if has_used_their_ids {
             brokers.succeeds("topic create later --replicas 1 --partitions 8").await;
+            brokers.succeeds("topic delete later --yes").await;
         }
 
         (1..3).for_each(|broker| brokers.start(broker, &[0, 1, 2]));

@@ -40,6 +40,21 @@ async fn describe(client: &Client, broker: &v1::Broker) -> Result<v1::DescribeRe
     }
 }
 
+/// As [`describe`]. The broker of another cluster may have the same id, for example on a wrong volume.
+async fn describe_member(
+    client: &Client,
+    cluster_id: &str,
+    broker: &v1::Broker,
+) -> Result<v1::DescribeResponse, String> {
+    let found = tokio::time::timeout(PAGE_WITHIN, client.cluster_at(&broker.client_address));
+    match futures::future::join(found, describe(client, broker)).await {
+        (Ok(Some(other)), _) if other != cluster_id => {
+            Err(format!("a broker of the cluster {other} answers there; check its volume"))
+        }
+        (_, answer) => answer,
+    }
+}
+
 async fn balance(client: &Client, metadata: &v1::GetMetadataResponse) -> Option<v1::Balance> {
     let address = weir_proto::balancing_controller(metadata)?.client_address.clone();
     tokio::time::timeout(PAGE_WITHIN, balance_at(client, address)).await.ok()?.ok()
@@ -52,7 +67,8 @@ pub fn take_survey(client: &Client) -> BoxFuture<'_, Result<Survey, Error>> {
         let taken_ms = weir_proto::now_ms();
         let mut asked = Vec::new();
         for broker in metadata.brokers.iter().filter(|b| !b.client_address.is_empty()) {
-            asked.push(async move { (broker.id, describe(client, broker).await) });
+            let answer = describe_member(client, &metadata.cluster_id, broker);
+            asked.push(async move { (broker.id, answer.await) });
         }
         let answers = futures::future::join_all(asked);
         let (answers, balance) = futures::future::join(answers, balance(client, &metadata)).await;

@@ -82,9 +82,15 @@ pub fn check_partition(topic: &v1::Topic, partition: u32) -> Result<(), Error> {
     Err(Error::missing("NO_PARTITION", text))
 }
 
-/// Returns true if an answer is older than the known metadata of the same cluster.
+/// Returns true if an answer is older than the known metadata of the same cluster. The version of
+/// an old copy says nothing, because its broker may have served alone.
 pub(crate) fn is_older(answer: &v1::GetMetadataResponse, known: &v1::GetMetadataResponse) -> bool {
-    answer.cluster_id == known.cluster_id && answer.version < known.version
+    answer.cluster_id == known.cluster_id && answer.version < known.version && !is_old_copy(known)
+}
+
+/// Returns true for the answer of a broker whose volume was rolled back.
+pub(crate) fn is_old_copy(answer: &v1::GetMetadataResponse) -> bool {
+    answer.rolled_back_brokers.contains(&answer.answered_by)
 }
 
 /// Completes the answer to a caller without any grant, which names the cluster but no broker. With

@@ -4,7 +4,7 @@ mod routes;
 mod seeds;
 
 use self::routes::RouteRequests;
-use crate::cluster::{Cluster, is_older, with_known_broker};
+use crate::cluster::{Cluster, is_old_copy, is_older, with_known_broker};
 use crate::error::Error;
 use crate::keyring::Keyring;
 use crate::transport::{self, Scheme, Transport, diagnosis, response_of, wrong_port};
@@ -247,7 +247,7 @@ impl Client {
                 });
             }
             let mut last = "no broker is reachable".to_owned();
-            let mut wrong = None;
+            let (mut wrong, mut old_copy) = (None, None);
             while let Some((address, answer)) = asked.next().await {
                 match answer.map(|answer| with_known_broker(answer, &address)) {
                     // A broker that has just joined or restarted may have older metadata.
@@ -266,6 +266,8 @@ impl Client {
                         last = format!("{address}: the broker belongs to another cluster")
                     }
                     Ok(answer) => match self.check_seeds(&address, &answer, &known).await {
+                        // It is of use only if nobody else answers.
+                        Ok(()) if is_old_copy(&answer) => old_copy = Some((address, answer)),
                         Ok(()) => return Ok((address, answer)),
                         Err(error) if known.is_known() => last = error.to_string(),
                         Err(error) => return Err(error),
@@ -279,7 +281,7 @@ impl Client {
                     }
                 }
             }
-            Err(wrong.unwrap_or(Error::Deadline { after: ANSWER_WITHIN, last }))
+            old_copy.ok_or(wrong.unwrap_or(Error::Deadline { after: ANSWER_WITHIN, last }))
         })
     }
 
@@ -342,7 +344,10 @@ impl Client {
     pub async fn connect(&self, within: Duration) -> Result<Arc<Cluster>, Error> {
         let started = tokio::time::Instant::now();
         loop {
+            let has_only_seeds = !self.cluster().is_known();
             match self.refresh().await {
+                // The brokers that it names are asked next.
+                Ok(cluster) if has_only_seeds && is_old_copy(&cluster.metadata) => {}
                 Ok(cluster) => return Ok(cluster),
                 Err(error @ (Error::Setup(_) | Error::Refused { .. })) => return Err(error),
                 Err(error) if started.elapsed() >= within => {

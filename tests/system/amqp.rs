@@ -1,5 +1,5 @@
 //! Publishers and consumers of AMQP 0-9-1 at each of three brokers, while the leaders of their
-//! queue are killed.
+//! queue are killed or paused.
 
 use crate::cluster;
 use futures::future::join_all;
@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use weir_amqp_client::methods::{BasicAck, BasicNack, ConfirmSelect};
 use weir_amqp_client::{Client, Closed, LOST, Method, Properties, Value};
 use weir_checker::{Event, History, Log};
-use weir_harness::{Cluster, eventually, eventually_is, setting};
+use weir_harness::{Cluster, Signal, eventually, eventually_is, setting};
 use weir_proto::v1;
 
 const QUEUE: &str = "jobs";
@@ -164,4 +164,31 @@ async fn killed_leaders_lose_no_confirmed_message_and_close_no_other_connection(
         run.confirmed.borrow().len(),
         stored.len()
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_temporary_queue_is_deleted_for_a_publisher_only_while_its_broker_is_silent() {
+    let (brokers, _) = cluster::launch(Cluster::builder().brokers(3).arg("--amqp=0"));
+    let addresses = brokers.addresses("amqp");
+    let mut owners = Vec::new();
+    for address in &addresses[..2] {
+        let mut owner = Client::connect(address).await.unwrap();
+        let queue = owner.declare_temporary("").await.unwrap();
+        owner.bind(&queue, "amq.fanout", "").await.unwrap();
+        owner.consume(&queue, WINDOW).await.unwrap();
+        owners.push(owner);
+    }
+
+    let mut publisher = Client::connect(&addresses[2]).await.unwrap();
+    brokers.signal("weir-0", Signal::STOP);
+    assert!(publisher.store(("amq.fanout", ""), Properties::default(), b"kept").await.unwrap());
+    assert_eq!(&owners[1].receive().await.unwrap().body[..], b"kept");
+
+    brokers.signal("weir-0", Signal::CONT);
+    let Closed(code, text) = loop {
+        if let Err(closed) = owners[0].next().await {
+            break closed;
+        }
+    };
+    assert_eq!(code, 506, "{text}");
 }

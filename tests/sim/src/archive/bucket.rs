@@ -164,6 +164,7 @@ impl Connection {
         };
         let is_source = self.source.is_some();
         let response = self.link.request(move |world, sender| {
+            world.archiving().requests += 1;
             let is_away = match is_source {
                 true => world.succession().is_source_away,
                 false => world.archiving().weather.refused == Some(kind),

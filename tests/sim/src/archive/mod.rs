@@ -65,6 +65,7 @@ pub(crate) struct Archiving {
     is_demoted: bool,
     keeps_segments: bool,
     read_bytes: u64,
+    requests: u64,
 }
 
 /// Settings with which a few seconds of simulated traffic produce every kind of object.
@@ -115,6 +116,7 @@ impl World {
             is_demoted: false,
             keeps_segments: false,
             read_bytes: 0,
+            requests: 0,
         });
         self
     }

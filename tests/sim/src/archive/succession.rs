@@ -135,6 +135,11 @@ impl World {
         self.archiving().read_bytes
     }
 
+    /// Requests that the brokers have made to buckets.
+    pub fn bucket_requests(&mut self) -> u64 {
+        self.archiving().requests
+    }
+
     /// Simulates `ms` of a standby with faults, and lets its predecessor keep up without new ones.
     pub fn run_beside(&mut self, predecessor: &mut World, ms: u64, faults: Faults) {
         let end = self.now + ms;

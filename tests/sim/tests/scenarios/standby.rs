@@ -2,7 +2,7 @@
 
 use super::*;
 use weir_archive::archiver::{Promotion, Role, Settings, State};
-use weir_archive::format::{ROOT, SEGMENTS};
+use weir_archive::format::{POINTS, ROOT, SEGMENTS};
 use weir_core::archive::ArchiveLimits;
 use weir_sim::archive::{Bucket, StandbyBucket, small_settings};
 
@@ -456,6 +456,25 @@ fn ten_times_the_history_reads_about_as_much_in_a_recovery() {
     let (short, long) = (recovery_bytes(4_000), recovery_bytes(40_000));
     println!("{short} and {long} bytes");
     assert!(long * 10 <= short * 12);
+}
+
+#[test]
+fn an_idle_standby_makes_at_most_one_request_in_a_second() {
+    let limits = Default::default();
+    let settings =
+        Settings { interval_ms: 10_000, history_ms: FOREVER_MS, limits, ..small_settings() };
+    let mut primary = World::new(1, 3, 3).with_archive(settings);
+    primary.run(2_000, Faults::None);
+    primary.lull(FOREVER_MS);
+    let mut standby = primary.standby(100, 3, StandbyBucket::Own);
+    standby.run_beside(&mut primary, 30_000, Faults::None);
+
+    let (points, requests) = (standby.bucket().list(POINTS).len(), standby.bucket_requests());
+    standby.run_beside(&mut primary, 120_000, Faults::None);
+    let requests = standby.bucket_requests() - requests;
+    assert!(standby.bucket().list(POINTS).len() >= points + 11);
+    println!("{requests} requests in 120 s");
+    assert!(requests <= 120);
 }
 
 #[test]

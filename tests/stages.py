@@ -165,11 +165,10 @@ class Run:
         return f"{verdict}  {self.stage.subject:36} {clock(self.seconds):>6}  {counts(self.log())}".rstrip()
 
 
-def run_lanes(stages: list[Stage], begun: float) -> list[Run]:
-    """Runs the lanes at once, and prints their progress. A failure in the lane `first` ends them."""
+def run_lanes(stages: list[Stage], begun: float, ended: list[Run]) -> None:
+    """Runs the lanes at once, prints their progress, and adds to `ended`. A failure in the lane `first` ends them."""
     pending = list(stages)
     running: dict[str, Run] = {}
-    ended: list[Run] = []
     printed = time.monotonic()
 
     try:
@@ -186,7 +185,7 @@ def run_lanes(stages: list[Stage], begun: float) -> list[Run]:
                 ended.append(running.pop(run.stage.lane))
                 print(f"[{clock(now - begun):>5}] {run.row()}", flush=True)
                 if run.stage.lane == "first" and not run.has_passed():
-                    return ended
+                    return
 
             if running and now - printed >= PROGRESS_SECONDS:
                 printed = now
@@ -197,7 +196,6 @@ def run_lanes(stages: list[Stage], begun: float) -> list[Run]:
             os.killpg(run.process.pid, signal.SIGTERM)
         for run in running.values():
             run.process.wait()
-    return ended
 
 
 def changed_counts() -> list[str]:
@@ -235,10 +233,16 @@ def summary(stages: list[Stage], runs: list[Run], seconds: float) -> str:
 def run_all(stages: list[Stage]) -> list[Run]:
     LOGS.mkdir(parents=True, exist_ok=True)
     begun = time.monotonic()
+    runs: list[Run] = []
 
-    runs = run_lanes([stage for stage in stages if stage.lane == "first"], begun)
-    if all(run.has_passed() for run in runs):
-        runs += run_lanes([stage for stage in stages if stage.lane != "first"], begun)
+    try:
+        run_lanes([stage for stage in stages if stage.lane == "first"], begun, runs)
+        if all(run.has_passed() for run in runs):
+            run_lanes([stage for stage in stages if stage.lane != "first"], begun, runs)
+    except KeyboardInterrupt:
+        # After CI's time limit, this shows where the time went.
+        print("\n".join(["", "Stages that have ended", *(run.row() for run in runs)]), flush=True)
+        raise
 
     print(summary(stages, runs, time.monotonic() - begun), flush=True)
     return runs

@@ -48,6 +48,19 @@ class Lanes(unittest.TestCase):
         self.assertEqual(passed, set())
         self.assertIn("1 of 3 stages failed, and 2 did not run.", output)
 
+    def test_an_interruption_repeats_the_stages_that_have_ended(self):
+        table = [Stage("a", "compiling", "first", 0, command="true"), Stage("b", "tests", "waiting", 0, command="true")]
+        starts = [stages.Run.start, mock.Mock(side_effect=KeyboardInterrupt)]
+        with (
+            tempfile.TemporaryDirectory() as logs,
+            mock.patch.object(stages, "LOGS", Path(logs)),
+            mock.patch.object(stages.Run, "start", lambda stage: starts.pop(0)(stage)),
+            contextlib.redirect_stdout(io.StringIO()) as output,
+            self.assertRaises(KeyboardInterrupt),
+        ):
+            stages.run_all(table)
+        self.assertRegex(output.getvalue(), r"have ended\npassed  compiling +0:\d\d\n$")
+
     def test_the_summary_says_that_tests_were_skipped_without_root(self):
         for profile, is_said in ("unprivileged", True), ("default", False):
             with mock.patch.dict(os.environ, NEXTEST_PROFILE=profile):

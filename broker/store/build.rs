@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 const OURS: &str = "compiled-by-weir-store";
 
 fn main() {
+    println!("cargo:rerun-if-changed=rocksdb.sh");
     println!("cargo:rerun-if-env-changed=ROCKSDB_COMPILE");
     println!("cargo:rerun-if-env-changed=ROCKSDB_LIB_DIR");
     let is = |name, wanted: &str| env::var(name).is_ok_and(|value| value == wanted);

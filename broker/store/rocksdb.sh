@@ -17,8 +17,9 @@ omitted='util/build_version|test_util|tools|utilities/(agg_merge|backup|blob_db|
 omitted+='|fault_injection|leveldb|memory|option_change|persistent_cache|secondary_index|simulator|sorted_run|transactions/(?!snapshot))'
 [ "$arch" = "$(uname -m)" ] || { out+=-$arch; compiler=$arch-linux-gnu-g++; unset CXX; }
 if [ "$wanted" != optimized ]; then
-  # Clang takes half the time of GCC for this.
-  out+=-unoptimized compiler="clang++ --target=$arch-linux-gnu" optimization=-O0 together=37
+  # Clang takes half the time of GCC for this. A test may end while the threads of its brokers close their stores, so RocksDB's
+  # locks are not destroyed at the exit. The programs skip the exit handlers themselves.
+  out+=-quick compiler="clang++ --target=$arch-linux-gnu -fno-c++-static-destructors" optimization=-O0 together=37
 fi
 echo "$out"
 [ "$wanted" != folder ] || exit 0

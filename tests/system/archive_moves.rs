@@ -57,7 +57,7 @@ impl Archived {
 }
 
 /// Copies a folder into another. Files that are being written may vanish meanwhile.
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status().unwrap();
 }

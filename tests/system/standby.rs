@@ -720,6 +720,47 @@ async fn a_standby_without_its_source_does_not_claim_to_have_fenced_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fence_in_the_bucket_of_another_standby_does_not_count() {
+    let [east, west, north] = [(); 3].map(|()| Bucket::create());
+    let old = Site::primary(1, &east).await;
+    let middle = Site::standby(1, &west, &old).await;
+    let new = Site::standby(1, &north, &middle).await;
+    new.catches_up_with(&old).await;
+
+    new.promote(&middle, "final", Some(&old.id));
+    new.refuses_promotion("only a copy").await;
+    drop(middle.cluster);
+    let source = json!({"url": middle.url});
+    new.configure(json!({"standby": {"source": source, "promote": "exact", "replaces": old.id}}));
+    new.serves().await;
+    status_shows(&new.client, "the source is not fenced", |status| {
+        status.state() == ArchiveState::SourceNotFenced && status.message.contains("only a copy")
+    })
+    .await;
+
+    new.promote(&old, "exact", Some(&old.id));
+    old.has_role(ArchiveRole::Fenced).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_demoted_cluster_does_not_resume_in_a_copy_of_its_archive() {
+    let [east, copy] = [(); 2].map(|()| Bucket::create());
+    let site = Site::primary(1, &east).await;
+    site.demote().await;
+
+    crate::archive_moves::copy(&east.objects(), &copy.objects());
+    write_settings(site.folder.path(), &copy.url(), json!({}));
+    status_shows(&site.client, "the copy is refused", |status| {
+        status.message.contains("may still take the final point")
+    })
+    .await;
+    assert!(!site.accepts(0).await);
+
+    site.configure(json!({}));
+    site.publish(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_promoted_cluster_changes_its_url_and_is_recovered_from_its_own_archive() {
     let [east, west, later] = [(); 3].map(|()| Bucket::create());
     let old = Site::primary(1, &east).await;

@@ -35,15 +35,17 @@ impl Archiver {
         found: Option<&Root>,
     ) -> Result<Option<u64>, ArchiveError> {
         let found_id = found.map_or(0, |root| root.id);
-        let Some(left) = meta.archive().filter(|claim| claim.archive != found_id) else {
-            return Ok(None);
-        };
-        if left.is_demoted && !left.is_replaced && left.url != self.settings.url {
+        let Some(left) = meta.archive() else { return Ok(None) };
+        // This holds for a copy, too: no standby of the earlier url would see the cluster resume there.
+        if left.is_demoted && !left.is_fenced && left.url != self.settings.url {
             return Err(ArchiveError::Unsuitable(format!(
                 "a standby may still take the final point in {}; return to that url, and remove \
                  demoted first",
                 left.url
             )));
+        }
+        if left.archive == found_id {
+            return Ok(None);
         }
 
         let Some(cold) = self.cold_group(meta, found_id).await? else {

@@ -253,11 +253,39 @@ impl Archiver {
 
         match self.follow(standby, source, meta, known).await {
             Err(error) if may_do_without && error.is_damage() => {
+                self.check_copy_is_recent(standby, known, &error)?;
                 self.host.report(Event::Failed("copy the newest point", error));
                 Ok(())
             }
             followed => followed,
         }
+    }
+
+    /// Refuses own copies that `damage` at the source has left far behind. That choice is a person's.
+    fn check_copy_is_recent(
+        &self,
+        standby: &Standby,
+        known: &Following,
+        damage: &ArchiveError,
+    ) -> Result<(), ArchiveError> {
+        let (Some(own), Some(newest)) = (&known.own.point, &known.source.point) else {
+            return Ok(());
+        };
+        let behind_ms = newest.time_ms.saturating_sub(own.time_ms);
+        if matches!(standby.promotion, Some(Promotion::Point(_)))
+            || behind_ms <= EXACT_INTERVALS_MAX * self.settings.interval_ms
+        {
+            return Ok(());
+        }
+
+        let exact = own.newest_exact.filter(|_| standby.promotion == Some(Promotion::Exact));
+        Err(refused(format!(
+            "the newest copy is {} s older than point {} of the source; promote {} to give up what \
+             is newer, or repair the source: {damage}",
+            behind_ms / 1_000,
+            newest.number,
+            exact.map_or(own.number, |exact| exact.number),
+        )))
     }
 
     /// Fails for a while. A source that returns may have much more than the own copies.
@@ -307,10 +335,8 @@ impl Archiver {
         if !matches!(promotion, Promotion::Point(_)) {
             check_not_taken_over(&newest, meta)?;
         }
-        if promotion == Promotion::Final && self.lacks_source(standby, &newest.cluster_id).await? {
-            return Err(refused(
-                "this url has only a copy, where a fence stops nobody; give the standby its source again",
-            ));
+        if promotion == Promotion::Final {
+            check_can_fence(source, &newest.cluster_id).await?;
         }
         check_replaced(standby, meta, &newest)?;
         if standby.replaces.is_none() || newest.owner() == meta.cluster_id {
@@ -351,15 +377,6 @@ impl Archiver {
         };
         known.source = fence.clone().into();
         self.copy_newest(standby, meta, fence, known).await
-    }
-
-    /// Returns true if the own bucket has only copies of a cluster's points, and no source is named.
-    async fn lacks_source(
-        &self,
-        standby: &Standby,
-        cluster_id: &str,
-    ) -> Result<bool, ArchiveError> {
-        Ok(standby.source.is_none() && self.archive.has(&copies_key(cluster_id)).await?)
     }
 
     async fn lacks_journal(&self, known: &Following) -> Result<bool, ArchiveError> {
@@ -545,13 +562,9 @@ impl Archiver {
         let Some(recovery) = meta.recovery.filter(|_| self.shared.lock().status.is_some()) else {
             return Ok(false);
         };
-        if self.lacks_source(standby, replaced).await? {
-            return Err(refused(
-                "this cluster was promoted from a copy; add the source, or remove the section standby \
-                 once that cluster has stopped",
-            ));
-        }
-        let Some(source) = &standby.source else { return Ok(true) };
+        let Some(source) = &standby.source else {
+            return check_can_fence(&self.archive, replaced).await.map(|()| true);
+        };
 
         let checking = || "the source has not answered yet".to_owned();
         self.shared.lock().unfenced.get_or_insert_with(checking);
@@ -564,7 +577,7 @@ impl Archiver {
             ));
         }
         match last.owner() {
-            owner if owner == meta.cluster_id => Ok(true),
+            owner if owner == meta.cluster_id => {}
             owner if owner == replaced && last.replaced_by.is_empty() => {
                 let first = self.archive.point(recovery.point).await?;
                 if first.replaces != replaced {
@@ -582,14 +595,28 @@ impl Archiver {
                     );
                     self.host.report(Event::Failed("continue the newest point", refused(text)));
                 }
-                Ok(true)
             }
-            owner => Err(refused(format!(
-                "the cluster {owner} has taken over the source, and may serve as well; remove the \
-                 section standby once it has stopped"
-            ))),
+            owner => {
+                return Err(refused(format!(
+                    "the cluster {owner} has taken over the source, and may serve as well; remove \
+                     the section standby once it has stopped"
+                )));
+            }
         }
+        check_can_fence(source, replaced).await.map(|()| true)
     }
+}
+
+/// Refuses an archive that a standby has copied, because the cluster does not look there for a fence.
+async fn check_can_fence(archive: &Archive, cluster_id: &str) -> Result<(), ArchiveError> {
+    let mark = copies_key(cluster_id);
+    if !archive.has(&mark).await? {
+        return Ok(());
+    }
+    Err(refused(format!(
+        "by its object {mark}, the archive that was followed is only a copy, where a fence stops \
+         nobody; make that cluster's own archive the source, or delete the object if it is that one"
+    )))
 }
 
 /// Refuses a promotion unless a person has named the cluster that it stops.

@@ -1,7 +1,7 @@
 //! `weir archive verify`: reads all that a point needs.
 
 use super::batches::Batches;
-use super::{Fault, OpenPoint, PointSummary, concurrently, name_of};
+use super::{Fault, OpenPoint, PointSummary, concurrently, error_of, name_of};
 use futures::FutureExt as _;
 use serde::Serialize;
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
@@ -32,6 +32,10 @@ impl Verification {
 pub async fn verify(at: OpenPoint) -> anyhow::Result<Verification> {
     at.note_exactness();
     let mut all = Verification::of(&at);
+    if let Err(error) = at.archive.root().await {
+        all.faults.push(error_of("the archive's id", error).downcast()?);
+    }
+
     let meta = match at.metadata().await {
         Ok(meta) => meta,
         Err(error) => {

@@ -2,7 +2,7 @@
 
 use super::*;
 use weir_archive::archiver::{Promotion, Role, Settings, State};
-use weir_archive::format::{POINTS, ROOT, SEGMENTS};
+use weir_archive::format::{POINTS, ROOT, SEGMENTS, point_number};
 use weir_core::archive::ArchiveLimits;
 use weir_sim::archive::{Bucket, StandbyBucket, small_settings};
 
@@ -294,6 +294,27 @@ fn a_short_failure_of_the_source_promotes_no_outdated_copy() {
     standby.set_source_away(false);
     standby.await_promotion(&mut primary);
     assert!(standby.archived_points()[0].parent >= newest);
+}
+
+#[test]
+fn damage_at_the_source_promotes_no_outdated_copy_unless_it_is_named() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    primary.change_archive(|settings| settings.history_ms = FOREVER_MS);
+    standby.set_source_away(true);
+    standby.run_beside(&mut primary, 5_000, Faults::None);
+    primary.destroy();
+    primary.bucket().list(SEGMENTS).iter().for_each(|(key, _)| primary.bucket().lose(key));
+    standby.set_source_away(false);
+
+    for promotion in [Promotion::Exact, Promotion::Latest] {
+        standby.promote(promotion, &primary);
+        standby.run_beside(&mut primary, 3_000, Faults::None);
+        assert_eq!(standby.archive_state(), Some(State::PromotionRefused));
+    }
+
+    let copied = point_number(&standby.bucket().list(POINTS).last().unwrap().0).unwrap();
+    standby.promote(Promotion::Point(copied), &primary);
+    standby.await_promotion(&mut primary);
 }
 
 #[test]

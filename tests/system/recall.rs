@@ -113,6 +113,29 @@ async fn a_recall_that_would_lose_something_or_fails_leaves_the_topic_as_it_is()
     assert_eq!(read_numbers(&client, "t", 1).await, published);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_are_trimmed_during_a_recall_do_not_return() {
+    let bucket = Bucket::create();
+    let (cluster, client) = launch(archiving(1, bucket.url()));
+    make_topic(&client, "t", 1, 1).await;
+    let published = publish_numbers(&client, "t", 0, 0..40).await;
+    make_cold(&client, &["t"]).await;
+    alter_topic(&client, "t", |spec| spec.local_retention_ms = None).await;
+
+    let recall = weir_backup::Recall::plan(&client, "t").await.unwrap().unwrap();
+    let (sender, progress) = mpsc::sync_channel(0);
+    let meanwhile = async {
+        let begun = tokio::task::spawn_blocking(move || progress.recv().map(|()| progress));
+        let _held = begun.await.unwrap().unwrap();
+        weir(&cluster, &["topic", "trim", "t", "--before", "10", "--yes"]);
+    };
+    let copy = recall.run(&client, std::sync::Arc::new(Held(sender)), std::future::pending());
+    tokio::join!(copy, meanwhile).0.unwrap();
+
+    refreshed(&client).await;
+    assert_eq!(read_numbers(&client, "t", 1).await, published[10..]);
+}
+
 struct Quiet;
 
 impl weir_backup::Observer for Quiet {

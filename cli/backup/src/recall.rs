@@ -189,11 +189,12 @@ impl Recall {
     }
 
     /// The last check before the copy replaces the topic, whose logs are sealed at their ends.
+    /// Returns the offsets of the logs whose first records were removed meanwhile.
     pub(crate) async fn check_copy(
         &self,
         client: &Client,
         copied: &HashMap<LogId, Range<u64>>,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Vec<(LogId, Range<u64>)>> {
         let topic = client.topic(&self.topic, v1::Action::Manage).await?;
         let present = Self { logs: logs_of(client, &topic).await?, topic: topic.name };
         for (id, log) in &present.logs {
@@ -213,7 +214,13 @@ impl Recall {
         }
 
         present.check_readers(&client.cluster())?;
-        present.check_transactions(client).await
+        present.check_transactions(client).await?;
+
+        let shortened = present.logs.iter().filter_map(|(id, log)| {
+            let copy = copied.get(id).filter(|copy| copy.start < log.start_offset)?;
+            Some((*id, log.start_offset..copy.end))
+        });
+        Ok(shortened.collect())
     }
 }
 

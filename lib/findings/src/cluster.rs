@@ -349,7 +349,7 @@ fn of_restore(metadata: &v1::GetMetadataResponse) -> Option<Finding> {
         reason: "RestoreUnfinished",
         subject: Subject::Cluster,
         cause: "a restore has not finished, and its topics refuse publishes".to_owned(),
-        remedy: "wait for it; if `weir restore` was killed, run it again or with --abort"
+        remedy: "wait for it; if `weir restore` or a recall was killed, run `weir restore --abort`, and repeat it"
             .to_owned(),
     })
 }

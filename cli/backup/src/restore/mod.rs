@@ -281,7 +281,16 @@ impl Restore<'_> {
         self.write_groups(&outcome).await?;
         policies::create(self.client, &policies).await?;
         if let Some(recall) = self.recall {
-            recall.check_copy(self.client, &outcome.offsets).await?;
+            for (log, kept) in recall.check_copy(self.client, &outcome.offsets).await? {
+                let part = v1::RestorePartRequest {
+                    restore: self.id,
+                    to: Some(self.staged_log(log)),
+                    offset: kept.end,
+                    start_offset: kept.start,
+                    ..Default::default()
+                };
+                send_part(self.client, &self.staged_log(log), &part).await?;
+            }
             // They exist, unless a person has deleted one meanwhile.
             self.catalog.subscriptions.clear();
         }
@@ -380,6 +389,13 @@ impl Restore<'_> {
         Ok(())
     }
 
+    fn staged_log(&self, log: LogId) -> v1::BackupPartition {
+        let staged = &self.staged[&log.topic];
+        let topic = if log.is_schedule { &staged.schedule } else { &staged.topic };
+        let topic_id = self.staged_ids.get(topic).copied().unwrap_or(0);
+        v1::BackupPartition { topic: topic.clone(), topic_id, partition: log.partition }
+    }
+
     /// Sends parts in their order, until the reader has no more and all are committed.
     async fn send(
         &self,
@@ -403,11 +419,7 @@ impl Restore<'_> {
             let window =
                 windows.entry(log).or_insert_with(|| Arc::new(Semaphore::new(PIPELINED_MAX)));
             let place = window.clone().acquire_owned().await?;
-            let staged = &self.staged[&log.topic];
-            let topic = if log.is_schedule { &staged.schedule } else { &staged.topic };
-            let topic_id = self.staged_ids.get(topic).copied().unwrap_or(0);
-            let to =
-                v1::BackupPartition { topic: topic.clone(), topic_id, partition: log.partition };
+            let to = self.staged_log(log);
             request.restore = self.id;
             request.to = Some(to.clone());
             let client = self.client.clone();

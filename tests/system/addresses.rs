@@ -33,6 +33,20 @@ impl Brokers {
         brokers
     }
 
+    async fn formed_by_two() -> Self {
+        let mut brokers = Self::new();
+        (0..2).for_each(|broker| brokers.start(broker, &[0, 1]));
+        brokers.succeeds("topic create single --replicas 1").await;
+        brokers.succeeds("cluster health").await;
+        brokers
+    }
+
+    async fn add_third(&mut self) {
+        self.succeeds("cluster add b2").await;
+        self.start(2, &[0, 1, 2]);
+        self.fill().await;
+    }
+
     /// The first broker has no peers, and the second one does not know the third.
     async fn grown() -> Self {
         let mut brokers = Self::new();
@@ -51,7 +65,7 @@ impl Brokers {
 
     fn kill_and_copy(&mut self, broker: usize) -> PathBuf {
         self.running.remove(&broker);
-        let copy = self.folder.path().join("copy");
+        let copy = self.folder.path().join(format!("copy-{broker}"));
         assert!(
             Command::new("cp")
                 .arg("-a")
@@ -250,6 +264,59 @@ async fn a_volume_from_before_the_cluster_has_grown_is_not_served_alone() {
         brokers.succeeds("cluster health").await;
         assert!(brokers.succeeds("consume --topic t --until-end").await.contains("kept"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_copies_of_all_founders_are_noticed_by_a_later_member() {
+    let mut brokers = Brokers::formed_by_two().await;
+    brokers.running.clear();
+    let copies = [0, 1].map(|broker| brokers.kill_and_copy(broker));
+    (0..2).for_each(|broker| brokers.start(broker, &[0, 1]));
+    brokers.add_third().await;
+
+    brokers.running.retain(|broker, _| *broker == 2);
+    for (broker, copy) in copies.iter().enumerate() {
+        brokers.kill_and_mount(broker, copy);
+    }
+    (0..2).for_each(|broker| brokers.start(broker, &[0, 1, 2]));
+    eventually("both count as rolled back", async || {
+        let (_, output, _) = brokers.run("cluster health -o json");
+        if output.matches("VolumeRolledBack").count() == 2 { Ok(()) } else { Err(output) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_loss_is_accepted_without_a_waiting_member_that_the_metadata_lacks() {
+    let mut brokers = Brokers::formed_by_two().await;
+    let copy = brokers.kill_and_copy(0);
+    brokers.start(0, &[0, 1]);
+    brokers.add_third().await;
+    brokers.running.clear();
+    brokers.kill_and_mount(0, &copy);
+
+    let log = |broker| brokers.folder.path().join(format!("{broker}.log"));
+    let start = |broker, peers: &[usize]| {
+        let mut command = brokers.command(broker, peers);
+        command.args(["--accept-data-loss=outage", "--absent-brokers=b1"]);
+        Spawned::new(command.stderr(fs::File::create(log(broker)).unwrap()))
+    };
+    let logs = async |broker, text: &str| {
+        eventually(text, async || {
+            let log = fs::read_to_string(log(broker)).unwrap();
+            if log.contains(text) { Ok(()) } else { Err(log) }
+        })
+        .await;
+    };
+
+    let _third = start(2, &[0, 1, 2]);
+    logs(2, "no answer from b0").await;
+    let first = start(0, &[0, 1]);
+    logs(0, "b2 waits as well").await;
+
+    drop(first);
+    let _first = start(0, &[0, 1, 2]);
+    logs(2, "loss of data accepted").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -29,9 +29,11 @@ pub struct DataLossService {
     pub formation: Arc<Formation>,
     /// Has the audit log.
     pub metrics: Arc<Metrics>,
-    /// Returns the present report.
-    pub report: Box<dyn Fn() -> Result<BrokerReport, Error> + Send + Sync>,
+    /// Returns the present report for the caller with a name.
+    pub report: Reporter,
 }
+
+type Reporter = Box<dyn Fn(String) -> Result<BrokerReport, Error> + Send + Sync>;
 
 impl DataLossService {
     /// Adds its call to the routes of the peer port.
@@ -54,7 +56,7 @@ impl DataLoss for DataLossService {
             let text = "this broker belongs to another cluster";
             return Err(status::of(Error::new(ErrorKind::NotAPeer, text)));
         }
-        let report = (self.report)().or_status()?.encode_to_vec().into();
+        let report = (self.report)(name).or_status()?.encode_to_vec().into();
         Ok(Response::new(GetReportResponse { report }))
     }
 }

@@ -224,7 +224,8 @@ impl Formation {
                 {
                     let why = format!("{error:#}");
                     if why != refused {
-                        tracing::warn!(%error, "cannot join the cluster yet; retrying");
+                        let cluster = &hello.cluster_id;
+                        tracing::warn!(peer = name, cluster, %error, "cannot join the cluster yet; retrying");
                         refused = why;
                     }
                 }

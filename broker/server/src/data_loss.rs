@@ -9,7 +9,7 @@ use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::{MetadataState, Phase};
 use weir_core::recovery::data_loss::{
@@ -29,6 +29,11 @@ use weir_store::rocks::RocksStore;
 const PROGRESS_KEY: &[u8] = b"data-loss";
 
 const ASK_EVERY: Duration = Duration::from_millis(250);
+/// Time before the first plan, in which a survivor that this broker does not know can call. Each of its
+/// rounds may wait a second for a dead host.
+const CALLS_WITHIN: Duration = Duration::from_secs(3);
+/// Time after its last call for which such a broker counts as waiting.
+const CALLER_WAITS: Duration = Duration::from_secs(5);
 
 /// What a broker remembers across restarts.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -55,6 +60,8 @@ pub(crate) struct DataLoss {
     progress: Mutex<LossProgress>,
     /// The report of this broker while it waits for the others.
     waiting: Mutex<Option<BrokerReport>>,
+    /// The brokers that have asked for it meanwhile, with the time of their last call.
+    callers: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl DataLoss {
@@ -74,6 +81,7 @@ impl DataLoss {
             metrics,
             progress: Mutex::new(progress),
             waiting: Mutex::default(),
+            callers: Mutex::default(),
         }))
     }
 
@@ -86,11 +94,11 @@ impl DataLoss {
         DataLossService {
             formation: self.formation.clone(),
             metrics: self.metrics.clone(),
-            report: Box::new(move || this.report(context.get())),
+            report: Box::new(move |caller| this.report(caller, context.get())),
         }
     }
 
-    fn report(&self, running: Option<&PeerContext>) -> Result<BrokerReport, Error> {
+    fn report(&self, caller: String, running: Option<&PeerContext>) -> Result<BrokerReport, Error> {
         let name = self.formation.me.name.clone();
         if let Some(context) = running {
             let inventory = Inventory::of_running(context.view.broker, &*self.store)?;
@@ -101,6 +109,10 @@ impl DataLoss {
         if !self.formation.identity().active {
             return Ok(BrokerReport { name, ..Default::default() });
         }
+
+        let mut callers = self.callers.lock();
+        callers.retain(|_, called| called.elapsed() < CALLER_WAITS);
+        callers.insert(caller, Instant::now());
         let starting = BrokerReport { name, is_starting: true, ..Default::default() };
         Ok(self.waiting.lock().clone().unwrap_or(starting))
     }
@@ -132,11 +144,15 @@ impl DataLoss {
         let id = &request.id;
         let (mut own, mut meta) = self.prepare(&request).await?;
         let mut logged = None;
+        tokio::time::sleep(CALLS_WITHIN).await;
 
         loop {
             *self.waiting.lock() = Some(own.clone());
             let others = self.ask_others(&meta).await;
-            match own.decide(&meta, &others) {
+            let callers = self.callers.lock().clone().into_iter();
+            let callers = callers.filter(|(_, called)| called.elapsed() < CALLER_WAITS);
+            let callers = Vec::from_iter(callers.map(|(name, _)| name));
+            match own.decide_with_callers(&meta, &others, &callers) {
                 LossDecision::Wait(obstacle) => {
                     if logged.as_ref() != Some(&obstacle) {
                         tracing::warn!(id, "waiting to accept the loss of data: {obstacle}");

@@ -313,7 +313,8 @@ fn start_core(
     let broker = BrokerId(identity.broker_id);
     let cluster_id = identity.cluster_id.clone();
     let clock = Clock::new();
-    let shards = open_core(config, budget, identity, origin, store.clone(), &clock)?;
+    let mut shards = open_core(config, budget, identity, origin, store.clone(), &clock)?;
+    shards[FIRST_SHARD].set_peers(formation.others().iter().map(|(name, _)| name.as_str()));
     let core = &shards[FIRST_SHARD];
     formation.compare_addresses(core.metadata());
     let driver = Driver::new(core.shards());

@@ -140,6 +140,8 @@ pub(super) struct Guard {
     own: Incarnation,
     /// See [`IdOrigin::Outgrown`].
     is_outgrown: bool,
+    /// Whether a configured peer is no member in this broker's metadata, and so may have joined later.
+    pub(super) has_unknown_peer: bool,
     /// The next incarnation and the round that writes it; round 0 until that is created.
     writing: Option<(u64, Incarnation)>,
     /// Time of the last mark, monotonic ms.
@@ -274,9 +276,13 @@ impl Guard {
         let replicas = meta.assignment(METADATA_GROUP).into_iter().flat_map(|at| &at.replicas);
         let voters =
             Vec::from_iter(replicas.filter(|at| !at.learner).map(|at| BrokerId(at.broker)));
+        // Old copies of all earlier members would confirm each other. A later one needs time to call.
+        let awaits_peer =
+            self.has_unknown_peer && !waited && !self.answers.values().any(|at| at.takes_part);
         match judge(self.me, self.own, meta.version, &members, &voters, &self.answers, waited) {
             Judgement::Wait => return,
             Judgement::Newest if self.is_outgrown => return,
+            Judgement::Newest if awaits_peer => return,
             Judgement::WaitForWitnesses(witnesses) => {
                 if tick >= ALARM_TICKS && !std::mem::replace(&mut self.has_alarmed, true) {
                     out.alarms.push(Alarm::WitnessesSilent { broker: self.me, witnesses });
@@ -619,6 +625,25 @@ mod tests {
         guard.decide(&meta, WAIT_TICKS, &mut Vec::new(), &mut out);
         let known_by = BrokerId(2);
         assert_eq!(guard.startup(), Startup::RolledBack { newest: Incarnation(5), known_by });
+    }
+
+    #[test]
+    fn brokers_that_start_together_wait_for_a_peer_that_their_metadata_lacks() {
+        let brokers = [1, 2].map(|id| Broker { id, ..Default::default() });
+        let meta = MetadataState::form("c", &brokers);
+        let startup = |has_unknown_peer, takes_part, tick| {
+            let mut guard =
+                Guard::open(ME, &[(ME, Incarnation(5))], false, IdOrigin::EarlierProcess, 0);
+            guard.has_unknown_peer = has_unknown_peer;
+            guard.add_answer(BrokerId(2), answer(5, takes_part), &mut Effects::default());
+            guard.decide(&meta, tick, &mut Vec::new(), &mut Effects::default());
+            guard.startup()
+        };
+
+        assert_eq!(startup(true, false, 0), Startup::Asking);
+        assert_eq!(startup(true, false, WAIT_TICKS), Startup::Recording);
+        assert_eq!(startup(true, true, 0), Startup::Recording);
+        assert_eq!(startup(false, false, 0), Startup::Recording);
     }
 
     #[test]

@@ -120,6 +120,13 @@ impl Node {
         self.clocks.compare(&offsets, members(&self.meta).count());
     }
 
+    /// Names the configured peers, before the first input. A single broker has decided by then; see
+    /// `outgrown.rs`.
+    pub fn set_peers<'a>(&mut self, mut names: impl Iterator<Item = &'a str>) {
+        let is_member = |name| self.meta.running_brokers().any(|broker| broker.name == name);
+        self.guard.has_unknown_peer = !names.all(is_member);
+    }
+
     /// Asks all known brokers which incarnation of this one they know, until it takes part.
     pub(super) fn ask_about_incarnation(&mut self) {
         let Some(query) = self.guard.query() else { return };

@@ -70,6 +70,12 @@ pub enum WaitReason {
          or stop it for good and name it in WEIR_ABSENT_BROKERS"
     )]
     Silent(String),
+    /// A broker of the cluster asks for this one's report, and cannot be asked for its own.
+    #[error(
+        "{0} waits as well, but this broker does not reach it; add it to WEIR_PEERS, or name it \
+         in WEIR_ABSENT_BROKERS"
+    )]
+    Unreached(String),
     /// A broker answers, and cannot report yet.
     #[error("{0} is starting")]
     Starting(String),
@@ -124,6 +130,29 @@ impl BrokerReport {
         self.participants.sort_unstable();
 
         self.follow(meta, others).unwrap_or_else(|| self.lead(meta, others))
+    }
+
+    /// As [`Self::decide`]. No plan is made without one of the `callers`, who have asked for this
+    /// report. It may have joined since this broker's metadata, and have newer data.
+    pub fn decide_with_callers(
+        &mut self,
+        meta: &MetadataState,
+        others: &[Self],
+        callers: &[String],
+    ) -> LossDecision {
+        let decision = self.decide(meta, others);
+        let is_known = |name: &&String| {
+            others.iter().any(|other| other.name == **name) || self.request.absent.contains(name)
+        };
+        let mut plans = others.iter().filter_map(|other| other.plan.as_ref());
+        let is_planned = plans.any(|plan| plan.fits(&self.inventory));
+
+        match callers.iter().find(|name| !is_known(name)) {
+            Some(name) if matches!(decision, LossDecision::CarryOut(_)) && !is_planned => {
+                LossDecision::Wait(WaitReason::Unreached(name.clone()))
+            }
+            _ => decision,
+        }
     }
 
     fn leaves_out(&self, other: &Self) -> bool {

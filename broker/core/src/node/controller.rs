@@ -81,14 +81,17 @@ pub(super) fn group_that_needs(
         let former = group.replicas.iter().chain(&group.leaving).filter(|r| !group.is_joining(r));
         let keeps_former = || keeps_majority(group, former.clone(), remains);
         let keeps_new = keeps_majority(group, group.replicas.iter(), remains);
+        let keeps_with =
+            |leader| keeps_majority(group, group.replicas.iter().chain([leader]), remains);
         let is_target = group.replica_on(broker).is_some_and(|replica| group.is_joining(&replica));
 
         // A group whose members change needs its former voters, too, because the new ones may be
-        // empty. A leader shows that it has the voters that it needs at present.
+        // empty. A leader that leaves votes with the new ones for one step. A present leader shows
+        // that it has the voters that it needs.
         let is_spared = match group.joining_from {
             0 => keeps_new,
             _ if is_led_without(RaftGroupId(**id)) => keeps_new || is_target && keeps_former(),
-            _ => keeps_new && keeps_former(),
+            _ => keeps_new && keeps_former() && group.leaving.iter().all(keeps_with),
         };
         !is_spared
     });
@@ -141,6 +144,11 @@ mod tests {
         assert!(!spares(&[12], &[1]), "the only replica is moving away");
         assert!(!spares(&[1, 12, 13], &[]), "the only replica is being copied");
         assert!(spares_if(&[11], &[2], true), "the source of the only replica leads");
+        assert!(
+            !spares(&[2], &[1, 3]),
+            "it may have removed the third replica, and not yet itself"
+        );
+        assert!(spares_if(&[2], &[1, 3], true));
         assert!(!spares(&[11], &[2]) && !spares_if(&[11], &[9], true));
     }
 }

@@ -324,6 +324,10 @@ async fn recover_in_place(lost_brokers: u32) {
     points_continue(&site.client, LATER_POINTS).await;
     let verdict = weir(&site.cluster, &["archive", "verify", &site.url]);
     assert!(verdict.contains("is intact"), "{verdict}");
+
+    std::fs::write(bucket.objects().join("archive"), "damaged").unwrap();
+    let (code, verdict, _) = run(&site.cluster, &["archive", "verify", &site.url], "");
+    assert!(code == 1 && verdict.contains("the archive's id"), "{verdict}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -335,6 +339,30 @@ async fn a_lost_cluster_is_recovered_with_whole_transactions_and_all_positions()
 #[ignore = "starts eight brokers: make archive"]
 async fn five_lost_brokers_are_recovered_into_three() {
     recover_in_place(5).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_partition_that_cannot_be_recovered_names_its_object_and_waits_for_it() {
+    let bucket = Bucket::create();
+    let lost = Site::primary(3, &bucket).await;
+    fill_table(&lost).await;
+    logs_show(&lost.client, "table", "it has segments", |log| log.archived_offset > 0).await;
+    points_continue(&lost.client, 8).await; // until a new base leaves the records to the segments
+    let group = refreshed(&lost.client).await.topic("table").unwrap().partitions[0].group;
+    drop(lost.cluster.kill_all());
+
+    let folder = bucket.objects().join(format!("segments/{group}"));
+    let away = bucket.path().with_extension("away");
+    std::fs::rename(&folder, &away).unwrap();
+    let recovery = json!({"standby": {"promote": "exact", "replaces": lost.id}});
+    let site = Site::start(3, &bucket, recovery).await;
+    status_shows(&site.client, "the cause", |status| {
+        status.message.contains("put the object back")
+    })
+    .await;
+
+    std::fs::rename(&away, &folder).unwrap();
+    site.serves().await;
 }
 
 /// Switches while the numbers from `first` on are published. Returns the number after the last one.

@@ -405,6 +405,13 @@ fn mistakes_that_found_something_pass() {
         world.settle();
         world.err(&[first, Mistake::ForeignBucket]);
     }
+
+    // An empty disk takes the place of a leader that leaves. A point goes to the other cluster.
+    for (seed, second) in [(244, Mistake::UnmountedVolumes), (684, Mistake::ForeignBucket)] {
+        let mut world = with_archive(seed);
+        world.settle();
+        world.err(&[Mistake::Replicas, second]);
+    }
 }
 
 /// Returns the reasons for which partitions have moved.

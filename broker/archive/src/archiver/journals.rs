@@ -53,7 +53,10 @@ impl Archiver {
         }
         let error =
             error.or_else(|| self.shared.lock().failing_uploads.lasting(self.host.now_ms()));
-        let obstacle = error.map(Into::into).or_else(|| self.shared.lock().checks.obstacle());
+        let obstacle = error.map(Into::into).or_else(|| {
+            let shared = self.shared.lock();
+            shared.seeding_obstacle.clone().or_else(|| shared.checks.obstacle())
+        });
         Journaled { groups, obstacle }
     }
 

@@ -89,6 +89,8 @@ struct Shared {
     kept_probe: Option<String>,
     /// Why sweeps keep failing.
     sweep_failure: Option<ArchiveError>,
+    /// Why a partition of a promoted cluster cannot be recovered here.
+    seeding_obstacle: Option<messages::Obstacle>,
     failing_uploads: segments::FailingUploads,
     checks: checks::Checks,
     seen_journals: chains::SeenJournals,

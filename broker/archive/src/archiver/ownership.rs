@@ -83,6 +83,19 @@ impl Archive {
         Ok(!point.generations.contains(&number) && self.has(&point_key(number)).await?)
     }
 
+    /// Takes a new point back if the URL has led to another archive since its root was read. The
+    /// cluster there could not continue after it.
+    pub(super) async fn withdraw_if_foreign(&self, point: &Point) -> Result<(), ArchiveError> {
+        let Some(root) = self.root().await?.filter(|root| root.id != point.archive) else {
+            return Ok(());
+        };
+
+        if self.find_point(point.number).await?.is_some_and(|found| found.token == point.token) {
+            self.objects.delete(&point_key(point.number)).await.map_err(ArchiveError::Bucket)?;
+        }
+        Err(ArchiveError::InUse(root.cluster_id))
+    }
+
     /// Fails if a point could be created only because its number was swept while this process was
     /// suspended.
     pub(super) async fn confirm_creation(&self, point: &Point) -> Result<(), ArchiveError> {

@@ -252,6 +252,7 @@ impl Archiver {
         }
 
         self.upload(ObjectKind::Point, ObjectWriter::of(point_key(point.number), &point)).await?;
+        self.archive.withdraw_if_foreign(&point).await?;
         self.archive.confirm_creation(&point).await?;
         Ok((point.into(), obstacle.or_else(|| self.shared.lock().sweep_failure.clone())))
     }

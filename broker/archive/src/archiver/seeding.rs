@@ -1,5 +1,6 @@
 //! Gives the first replicas of recovered groups their logs.
 
+use super::messages::Obstacle;
 use super::{Archiver, Event};
 use crate::format::{BlockPlace, GroupRecord, Point, point_key};
 use crate::{Archive, ArchiveError};
@@ -30,7 +31,9 @@ impl Archiver {
     pub(super) async fn seed_replicas(&self) {
         loop {
             self.host.sleep(SEARCH_MS).await;
-            if let Err(error) = self.seed_all().await {
+            let error = self.seed_all().await.err();
+            self.shared.lock().seeding_obstacle = error.as_ref().map(obstacle_of);
+            if let Some(error) = error {
                 self.host.report(Event::Failed("recover a partition", error));
             }
         }
@@ -143,6 +146,16 @@ impl Archiver {
         }
         Err(ArchiveError::Interrupted("the disk is full, or slow".to_owned()))
     }
+}
+
+fn obstacle_of(error: &ArchiveError) -> Obstacle {
+    if !error.is_damage() {
+        return error.clone().into();
+    }
+    Obstacle::Unsuitable(format!(
+        "a partition cannot be recovered: {error}; put the object back, or give up its records by \
+         deleting the topic that has no leader"
+    ))
 }
 
 fn in_parts(entries: impl Iterator<Item = Entry>, part_bytes: u64) -> Vec<Vec<Entry>> {

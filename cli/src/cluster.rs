@@ -1,5 +1,6 @@
 //! `weir cluster`: status, brokers, moves and the end of an upgrade.
 
+use crate::moves::BrokerRef;
 use crate::{Output, args, health, moves, upgrade};
 use clap::Subcommand;
 use serde_json::json;
@@ -59,12 +60,12 @@ pub(crate) enum Cluster {
     /// Moves all replicas off a broker, then removes it. Refused if a topic has more replicas than
     /// there are other active brokers.
     #[command(after_help = "Examples:
-  weir cluster drain 3
+  weir cluster drain weir-2
   weir cluster drain 3 --cancel")]
     Drain {
-        /// Id of the broker, as `weir cluster status` prints it.
-        #[arg(value_parser = args::count)]
-        id: u64,
+        /// Name or id of the broker, as `weir cluster status` prints it.
+        #[arg(value_name = "ID", value_parser = BrokerRef::parse)]
+        broker: BrokerRef,
         /// End the drain, so that the broker remains and receives replicas again.
         #[arg(long)]
         cancel: bool,
@@ -120,7 +121,10 @@ pub(crate) async fn cluster(
                 )?,
             }
         }
-        Cluster::Drain { id, cancel } => {
+        Cluster::Drain { broker, cancel } => {
+            let cluster = client.connect(Duration::from_secs(10)).await?;
+            let id =
+                broker.id_among(cluster.metadata.brokers.iter().filter(|at| at.phase != "lost"))?;
             client
                 .admin()
                 .await?

@@ -26,13 +26,19 @@ impl BrokerRef {
     }
 
     fn id(&self, client: &Client) -> anyhow::Result<u64> {
+        self.id_among(weir_proto::running(&client.cluster().metadata))
+    }
+
+    pub(crate) fn id_among<'a>(
+        &self,
+        mut brokers: impl Iterator<Item = &'a v1::Broker>,
+    ) -> anyhow::Result<u64> {
         let name = match self {
             Self::Id(id) => return Ok(*id),
             Self::Name(name) => name,
         };
 
-        let cluster = client.cluster();
-        let found = weir_proto::running(&cluster.metadata).find(|broker| broker.name == *name);
+        let found = brokers.find(|broker| broker.name == *name);
         let missing = || format!("no broker {name} has joined; see `weir cluster status`");
         Ok(found.with_context(missing)?.id)
     }

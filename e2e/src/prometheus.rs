@@ -19,19 +19,39 @@ pub fn value(series: &Value) -> f64 {
 pub struct Prometheus {
     /// Its address, as `http://HOST:PORT`.
     pub url: String,
-    _server: Option<PrometheusProcess>,
+    server: Option<PrometheusProcess>,
 }
 
 impl Prometheus {
     /// Uses a running server.
     pub fn at(url: String) -> Self {
-        Self { url, _server: None }
+        Self { url, server: None }
     }
 
     /// Starts a server that scrapes each address every second, and gives its series these labels.
     pub fn scraping(targets: &[(String, Value)], honor_labels: bool) -> anyhow::Result<Self> {
-        let process = PrometheusProcess::start(tempfile::tempdir()?, targets, honor_labels);
-        let server = Self::connect(process)?;
+        Self::start(tempfile::tempdir()?, targets, honor_labels)
+    }
+
+    /// As [`Self::scraping`], and evaluates the chart's rules.
+    pub fn alerting(targets: &[(String, Value)]) -> anyhow::Result<Self> {
+        let folder = tempfile::tempdir()?;
+        std::fs::copy(crate::chart().join("rules.yaml"), folder.path().join("rules.yaml"))?;
+        Self::start(folder, targets, false)
+    }
+
+    /// Lets a server that was started here scrape other addresses.
+    pub fn retarget(&self, targets: &[(String, Value)]) -> anyhow::Result<()> {
+        self.server.as_ref().context("the server has its own targets")?.retarget(targets);
+        Ok(())
+    }
+
+    fn start(
+        folder: tempfile::TempDir,
+        targets: &[(String, Value)],
+        honor_labels: bool,
+    ) -> anyhow::Result<Self> {
+        let server = Self::connect(PrometheusProcess::start(folder, targets, honor_labels))?;
         try_eventually_blocking(SCRAPED, || {
             let up = server.query("up == 1")?.len();
             ensure!(up == targets.len(), "Prometheus reaches {up} of {targets:?}");
@@ -51,7 +71,7 @@ impl Prometheus {
     }
 
     fn connect(process: PrometheusProcess) -> anyhow::Result<Self> {
-        let server = Self { url: format!("http://{}", process.address), _server: Some(process) };
+        let server = Self { url: format!("http://{}", process.address), server: Some(process) };
         try_eventually_blocking(SCRAPED, || server.query("up"))?;
         Ok(server)
     }

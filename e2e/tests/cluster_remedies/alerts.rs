@@ -6,6 +6,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
 use weir_e2e::prometheus::Prometheus;
 use weir_e2e::{LONG, NAMESPACE, chart};
 use weir_harness::try_eventually;
@@ -15,18 +17,23 @@ pub(super) struct Alerts(Prometheus);
 impl Alerts {
     /// Scrapes the pods that run now, with the labels of the chart's PodMonitors.
     pub(super) async fn watch(cluster: &Cluster<'_>) -> anyhow::Result<Self> {
-        let operators = ListParams::default().labels("app.kubernetes.io/name=weir-operator");
-        let operators = cluster.k.api::<Pod>().list(&operators).await?;
+        Prometheus::alerting(&targets(cluster).await?).map(Self)
+    }
 
-        let mut targets = Vec::new();
-        for pod in cluster.pods().await?.into_iter().chain(operators) {
-            let name = pod.labels().get("weir.dev/cluster").cloned().unwrap_or_default();
-            let labels =
-                json!({"namespace": NAMESPACE, "pod": pod.name_any(), "weir_cluster": name});
-            let ip = pod.status.and_then(|status| status.pod_ip).context("an address")?;
-            targets.push((format!("{ip}:9464"), labels));
+    /// Keeps scraping the pods while they are replaced. Returns only after a failure.
+    pub(super) async fn follow(&self, cluster: &Cluster<'_>) -> anyhow::Result<()> {
+        loop {
+            self.0.retarget(&targets(cluster).await?)?;
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        Prometheus::scraping(&targets, false).map(Self)
+    }
+
+    /// Returns the alerts that have been `pending` or `firing` since the start.
+    pub(super) fn seen(&self, state: &str) -> anyhow::Result<BTreeSet<String>> {
+        let series =
+            self.0.query(&format!("last_over_time(ALERTS{{alertstate='{state}'}}[1h])"))?;
+        let names = series.iter().filter_map(|one| one["metric"]["alertname"].as_str());
+        Ok(names.map(str::to_owned).collect())
     }
 
     /// Waits until the expression of an alert has a series with this reason.
@@ -59,6 +66,19 @@ impl Alerts {
         })
         .await
     }
+}
+
+/// A pod that does not run is no target.
+async fn targets(cluster: &Cluster<'_>) -> anyhow::Result<Vec<(String, Value)>> {
+    let operators = ListParams::default().labels("app.kubernetes.io/name=weir-operator");
+    let operators = cluster.k.api::<Pod>().list(&operators).await?;
+
+    let target = |pod: Pod| {
+        let name = pod.labels().get("weir.dev/cluster").cloned().unwrap_or_default();
+        let labels = json!({"namespace": NAMESPACE, "pod": pod.name_any(), "weir_cluster": name});
+        Some((format!("{}:9464", pod.status?.pod_ip?), labels))
+    };
+    Ok(cluster.pods().await?.into_iter().chain(operators).filter_map(target).collect())
 }
 
 fn expression(alert: &str) -> anyhow::Result<String> {

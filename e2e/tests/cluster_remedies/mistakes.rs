@@ -57,6 +57,31 @@ async fn mistakes_in_the_spec_cost_no_good_pod_while_a_broker_stalls() -> anyhow
     Ok(())
 }
 
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-cluster-remedies"]
+async fn a_healthy_roll_fires_no_alert() -> anyhow::Result<()> {
+    let (_turn, k) = exclusive().await?;
+    let cluster = Cluster::start(&k, "rolled", json!({"brokers": 3})).await?;
+    let alerts = Alerts::watch(&cluster).await?;
+    let old_pods = cluster.pod_uids().await?;
+
+    let roll = async {
+        cluster.change(json!({"probes": patient_probes()})).await?;
+        cluster.recovers().await?;
+        tokio::time::sleep(STALL).await; // longer than the alerts with the shortest delays wait
+        anyhow::Ok(())
+    };
+    tokio::select! {
+        ended = roll => ended?,
+        failed = alerts.follow(&cluster) => failed?,
+    }
+
+    ensure!(cluster.pod_uids().await?.iter().all(|pod| !old_pods.contains(pod)), "a pod is old");
+    ensure!(!alerts.seen("pending")?.is_empty(), "the rules have not seen the roll");
+    assert_eq!(alerts.seen("firing")?, [].into());
+    Ok(())
+}
+
 /// Drill: WeirUninstallUnfinished
 #[tokio::test]
 #[ignore = "needs Kubernetes: make e2e-cluster-remedies"]

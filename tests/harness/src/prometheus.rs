@@ -17,29 +17,43 @@ pub struct PrometheusProcess {
     /// Address of its HTTP API.
     pub address: SocketAddr,
     _process: Spawned,
-    _folder: tempfile::TempDir,
+    folder: tempfile::TempDir,
+}
+
+/// Replaces the file in one step, because Prometheus watches it.
+fn write_targets(folder: &Path, targets: &[(String, Value)]) {
+    let target = |(at, labels): &(String, Value)| json!({"targets": [at], "labels": labels});
+    std::fs::write(folder.join("next"), Value::from_iter(targets.iter().map(target)).to_string())
+        .unwrap();
+    std::fs::rename(folder.join("next"), folder.join("targets.json")).unwrap();
 }
 
 impl PrometheusProcess {
     /// Scrapes each address every second, and gives its series these labels. The samples are stored
-    /// in `data` within the folder.
+    /// in `data` within the folder. It evaluates the rules in the folder's files `*.yaml`.
     pub fn start(
         folder: tempfile::TempDir,
         targets: &[(String, Value)],
         honor_labels: bool,
     ) -> Self {
         requires(Need::Program("prometheus"));
-        let target = |(at, labels): &(String, Value)| json!({"targets": [at], "labels": labels});
+        write_targets(folder.path(), targets);
         let job = json!({"job_name": "weir", "scrape_interval": "1s", "honor_labels": honor_labels,
-            "static_configs": Vec::from_iter(targets.iter().map(target))});
-        let config = json!({"scrape_configs": [job]}).to_string();
-        std::fs::write(folder.path().join("config"), config).unwrap();
+            "file_sd_configs": [{"files": ["targets.json"]}]});
+        let config = json!({"global": {"evaluation_interval": "5s"}, "rule_files": ["*.yaml"],
+            "scrape_configs": [job]});
+        std::fs::write(folder.path().join("config"), config.to_string()).unwrap();
 
         let address = free_address();
         let mut server = Command::new("prometheus");
         server.current_dir(&folder).arg(format!("--web.listen-address={address}"));
         server.args(["--config.file=config", "--storage.tsdb.path=data", "--log.level=error"]);
-        Self { address, _process: Spawned::new(&mut server), _folder: folder }
+        Self { address, _process: Spawned::new(&mut server), folder }
+    }
+
+    /// Scrapes other addresses from now on.
+    pub fn retarget(&self, targets: &[(String, Value)]) {
+        write_targets(self.folder.path(), targets);
     }
 }
 

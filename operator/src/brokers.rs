@@ -453,6 +453,9 @@ impl Brokers {
         let mut snapshot =
             ClusterSnapshot { metadata, has_old_figures: reused.is_some(), ..Default::default() };
         for mut answer in answers.into_iter().flatten() {
+            if !answer.cluster_id.is_empty() && answer.cluster_id != snapshot.metadata.cluster_id {
+                continue; // it may have the id of a member
+            }
             snapshot.answered.insert(answer.broker);
             for status in std::mem::take(&mut answer.partitions) {
                 let known = snapshot.statuses.entry(status.group).or_default();

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
 use weir_client::Client;
-use weir_harness::{Addresses, PATIENCE, Spawned, eventually, is_ready, programs};
+use weir_harness::{Addresses, PATIENCE, Signal, Spawned, eventually, is_ready, programs};
 use weir_store::keys::incarnations::IDENTITY;
 use weir_store::rocks::RocksStore;
 
@@ -66,15 +66,7 @@ impl Brokers {
     fn kill_and_copy(&mut self, broker: usize) -> PathBuf {
         self.running.remove(&broker);
         let copy = self.folder.path().join(format!("copy-{broker}"));
-        assert!(
-            Command::new("cp")
-                .arg("-a")
-                .arg(self.volume(broker))
-                .arg(&copy)
-                .status()
-                .unwrap()
-                .success()
-        );
+        crate::archive_moves::copy(&self.volume(broker), &copy);
         copy
     }
 
@@ -113,6 +105,26 @@ impl Brokers {
     fn start(&mut self, broker: usize, peers: &[usize]) {
         self.running.remove(&broker);
         self.running.insert(broker, Spawned::new(&mut self.command(broker, peers)));
+    }
+
+    fn start_logged(&mut self, broker: usize, mut command: Command) {
+        self.running.remove(&broker);
+        let log = fs::File::create(self.volume(broker).with_extension("log")).unwrap();
+        self.running.insert(broker, Spawned::new(command.env("WEIR_LOG", "info").stderr(log)));
+    }
+
+    fn accept_loss(&mut self, broker: usize, peers: &[usize], absent: &str) {
+        let mut command = self.command(broker, peers);
+        command.args(["--accept-data-loss=outage", "--absent-brokers", absent]);
+        self.start_logged(broker, command);
+    }
+
+    async fn logs(&self, broker: usize, text: &str) {
+        eventually(text, async || {
+            let log = fs::read_to_string(self.volume(broker).with_extension("log")).unwrap();
+            if log.contains(text) { Ok(()) } else { Err(log) }
+        })
+        .await;
     }
 
     fn run(&self, line: &str) -> (i32, String, String) {
@@ -295,28 +307,93 @@ async fn no_loss_is_accepted_without_a_waiting_member_that_the_metadata_lacks() 
     brokers.running.clear();
     brokers.kill_and_mount(0, &copy);
 
-    let log = |broker| brokers.folder.path().join(format!("{broker}.log"));
-    let start = |broker, peers: &[usize]| {
-        let mut command = brokers.command(broker, peers);
-        command.args(["--accept-data-loss=outage", "--absent-brokers=b1"]);
-        Spawned::new(command.stderr(fs::File::create(log(broker)).unwrap()))
-    };
-    let logs = async |broker, text: &str| {
-        eventually(text, async || {
-            let log = fs::read_to_string(log(broker)).unwrap();
-            if log.contains(text) { Ok(()) } else { Err(log) }
-        })
-        .await;
-    };
+    brokers.accept_loss(2, &[0, 1, 2], "b1");
+    brokers.logs(2, "no answer from b0").await;
+    brokers.accept_loss(0, &[0, 1], "b1");
+    brokers.logs(0, "b2 waits as well").await;
 
-    let _third = start(2, &[0, 1, 2]);
-    logs(2, "no answer from b0").await;
-    let first = start(0, &[0, 1]);
-    logs(0, "b2 waits as well").await;
+    brokers.accept_loss(0, &[0, 1, 2], "b1");
+    brokers.logs(2, "loss of data accepted").await;
+}
 
-    drop(first);
-    let _first = start(0, &[0, 1, 2]);
-    logs(2, "loss of data accepted").await;
+/// Drill: TwoHistories
+#[tokio::test(flavor = "multi_thread")]
+async fn brokers_that_have_each_accepted_a_loss_neither_fence_nor_join_each_other() {
+    let mut brokers = Brokers::formed().await;
+    for (broker, absent) in [(0, "b1,b2"), (1, "b0,b2")] {
+        brokers.running.clear();
+        brokers.accept_loss(broker, &[0, 1, 2], absent);
+        brokers.succeeds(&format!("publish t from-b{broker}")).await;
+    }
+    let (code, _, error) = run_command(&mut brokers.command(0, &[0, 1, 2]), "");
+    assert!(code == 1 && error.contains("b1 serves this cluster"), "{code}: {error}");
+
+    // It starts while it cannot reach the other.
+    let mut second = brokers.running.remove(&1).unwrap();
+    second.process().signal(Signal::STOP);
+    brokers.start(0, &[0, 1, 2]);
+    brokers.succeeds("publish t unseen").await;
+    second.process().signal(Signal::CONT);
+    brokers.has_finding("TwoHistories").await;
+
+    fs::remove_dir_all(brokers.volume(2)).unwrap();
+    brokers.start_logged(2, brokers.command(2, &[0, 1, 2]));
+    brokers.logs(2, "b0 and b1 have each accepted a loss").await;
+    assert!(second.runs() && brokers.running.get_mut(&0).unwrap().runs());
+
+    brokers.running.remove(&0);
+    brokers.running.insert(1, second);
+    fs::rename(brokers.volume(0).join("db"), brokers.folder.path().join("given-up")).unwrap();
+    brokers.start(0, &[0, 1, 2]);
+    brokers.succeeds("cluster health").await;
+    let records = brokers.succeeds("consume --topic t --until-end").await;
+    assert!(records.contains("from-b1") && !records.contains("from-b0"), "{records}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_loss_is_accepted_on_the_volume_of_another_member() {
+    let mut brokers = Brokers::formed().await;
+    brokers.running.clear();
+    brokers.kill_and_mount(0, &brokers.volume(1));
+
+    let mut command = brokers.command(0, &[0, 1, 2]);
+    command.args(["--accept-data-loss=outage", "--absent-brokers=b1,b2"]);
+    let (code, _, error) = run_command(&mut command, "");
+    assert!(code == 1 && error.contains("has the data of b1"), "{code}: {error}");
+}
+
+/// Drill: StrayBroker
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_has_formed_its_own_cluster_is_reported_and_blocks_no_join() {
+    let mut brokers = Brokers::new();
+    brokers.start(0, &[]);
+    brokers.succeeds("cluster status").await;
+    let stray = brokers.running.remove(&0).unwrap();
+
+    brokers.start(1, &[]);
+    brokers.succeeds("cluster add b0").await;
+    brokers.start(1, &[0, 1, 2]);
+    brokers.has_finding("StrayBroker").await;
+
+    brokers.start_logged(2, brokers.command(2, &[0, 1, 2]));
+    brokers.logs(2, "weir cluster add b2").await;
+    brokers.succeeds("cluster add b2").await;
+    brokers.logs(2, "joined").await;
+
+    drop(stray);
+    fs::remove_dir_all(brokers.volume(0)).unwrap();
+    brokers.start(0, &[0, 1, 2]);
+    brokers.fill().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_port_among_the_peers_is_named() {
+    let mut brokers = Brokers::new();
+    brokers.start(1, &[]);
+    brokers.at[1].peer = brokers.at[1].client;
+
+    brokers.start_logged(0, brokers.command(0, &[0, 1]));
+    brokers.logs(0, "that is no peer port").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -330,8 +407,7 @@ async fn a_broker_that_was_removed_before_it_got_metadata_joins_again() {
     fs::remove_dir_all(&store).unwrap();
     RocksStore::open(&store).unwrap().put_own(IDENTITY, &identity).unwrap();
 
-    let id = brokers.id_of("b2").await.unwrap();
-    brokers.succeeds(&format!("cluster drain {id}")).await;
+    brokers.succeeds("cluster drain b2").await;
     eventually("it is removed", async || brokers.id_of("b2").await.map_or(Ok(()), Err)).await;
 
     brokers.succeeds("cluster add b2").await;

@@ -97,7 +97,7 @@ async fn forward(cluster: &Cluster, client: &Client, batch: Bytes) -> Result<(),
         cluster_id: known.metadata.cluster_id.clone(),
         broker_id: id(false).ok_or("no other broker")?,
         to_broker_id: id(true).unwrap(),
-        incarnation: 0,
+        ..Default::default()
     };
     let topic = "default/t".to_owned();
     let request = v1::ForwardRequest { hello: Some(hello), topic, batch, ..Default::default() };

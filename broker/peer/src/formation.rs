@@ -5,12 +5,14 @@
 
 use crate::addresses::PeerAddresses;
 use crate::dial::{self, Target, hello};
+use crate::obstacle::{Obstacle, why_refused, why_silent};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 use tokio::sync::Notify;
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::{Broker, MetadataState};
+use weir_core::recovery::data_loss::History;
 use weir_core::storage::StoreError;
 use weir_engine::error::{Error, ErrorKind};
 use weir_proto::v1;
@@ -54,6 +56,14 @@ pub struct Formation {
     changed: Notify,
 }
 
+/// A configured peer that has answered.
+#[derive(Clone)]
+struct Answer {
+    name: String,
+    address: String,
+    hello: v1::HelloResponse,
+}
+
 /// Initial metadata of a cluster. The ids of the brokers are 1, 2, and so on.
 fn initial_state(cluster_id: &str, brokers: &[Broker]) -> MetadataState {
     let mut state = MetadataState::form(cluster_id, brokers);
@@ -88,6 +98,13 @@ impl Formation {
     /// Names and peer addresses of the other brokers, as configured at start.
     pub fn others(&self) -> Vec<(String, String)> {
         self.peers.iter().filter(|(name, _)| *name != self.me.name).cloned().collect()
+    }
+
+    /// Peer addresses of the other brokers by name: the configured ones, and further ones in `meta`.
+    pub fn addresses_with(&self, meta: &MetadataState) -> BTreeMap<String, String> {
+        let members = meta.brokers.values().filter(|member| !member.peer_address.is_empty());
+        let members = members.map(|member| (member.name.clone(), member.peer_address.clone()));
+        members.chain(self.others()).filter(|(name, _)| *name != self.me.name).collect()
     }
 
     /// Compares the configured addresses with the metadata on the disk, before any member is called.
@@ -190,8 +207,7 @@ impl Formation {
     pub async fn establish(&self) -> anyhow::Result<(Identity, HashMap<BrokerId, String>)> {
         let others = self.others();
         let mut known = HashMap::new();
-        let mut is_logged = false;
-        let mut refused = String::new();
+        let mut logged = None;
         loop {
             let now = self.identity();
             if now.active {
@@ -201,70 +217,92 @@ impl Formation {
                 self.form(Vec::new()).await?;
                 continue;
             }
-            let mut hellos = Vec::new();
-            for (name, address) in &others {
-                let target = Target::named(name, address);
-                if let Ok(hello) = hello(&self.dialer, target, &self.me.name, &now.cluster_id).await
-                {
-                    if hello.active {
-                        known.insert(BrokerId(hello.broker_id), address.clone());
-                    }
-                    hellos.push((name.clone(), address.clone(), hello));
+
+            let (mut answers, mut silent) = (Vec::new(), Vec::new());
+            for (name, address) in others.iter().cloned() {
+                let target = Target::named(&name, &address);
+                match hello(&self.dialer, target, &self.me.name, &now.cluster_id).await {
+                    Ok(hello) => answers.push(Answer { name, address, hello }),
+                    Err(error) => silent.push(why_silent(&name, &address, &error)),
                 }
             }
-            let right =
-                |h: &v1::HelloResponse| self.expected.is_empty() || h.cluster_id == self.expected;
-            if let Some((name, address, hello)) =
-                hellos.iter().find(|(_, _, h)| h.active && right(h))
-            {
-                if hello.cluster_id == now.cluster_id {
-                    self.activate(&hello.cluster_id)?;
-                } else if let Err(error) =
-                    self.join(Target::named(name, address), &hello.cluster_id).await
-                {
-                    let why = format!("{error:#}");
-                    if why != refused {
-                        let cluster = &hello.cluster_id;
-                        tracing::warn!(peer = name, cluster, %error, "cannot join the cluster yet; retrying");
-                        refused = why;
-                    }
-                }
-            } else if !self.expected.is_empty() {
-                if !is_logged {
-                    is_logged = true;
-                    tracing::warn!(
-                        cluster = self.expected,
-                        "the disk is empty and no broker of the cluster answers; waiting to join it"
-                    );
-                }
-            } else if hellos.len() == others.len()
-                && self.peers.iter().all(|(n, _)| *n >= self.me.name)
-            {
-                if let Err(error) = self.form(hellos).await {
-                    tracing::info!(%error, "cannot form the cluster yet; retrying");
-                }
-            } else if !is_logged {
-                is_logged = true;
-                if hellos.len() == others.len() {
-                    tracing::info!("found all brokers; the first by name will form the cluster");
-                } else {
-                    tracing::info!(
-                        found = hellos.len(),
-                        of = others.len(),
-                        "waiting for the other brokers to form a cluster"
-                    );
-                }
+
+            let obstacle = self.enter(&answers, &silent).await?;
+            let cluster_id = self.identity().cluster_id;
+            let members =
+                answers.iter().filter(|at| at.hello.active && at.hello.cluster_id == cluster_id);
+            known.extend(members.map(|at| (BrokerId(at.hello.broker_id), at.address.clone())));
+
+            let Some(obstacle) = obstacle else { continue };
+            if logged.as_ref() != Some(&obstacle) {
+                obstacle.log();
+                logged = Some(obstacle);
             }
             let _ = tokio::time::timeout(Duration::from_millis(200), self.changed.notified()).await;
         }
     }
 
+    /// Tries once to join or to form a cluster. `silent` describes the peers without an answer.
+    async fn enter(
+        &self,
+        answers: &[Answer],
+        silent: &[String],
+    ) -> Result<Option<Obstacle>, Error> {
+        let is_expected =
+            |at: &&Answer| self.expected.is_empty() || at.hello.cluster_id == self.expected;
+        let members =
+            Vec::from_iter(answers.iter().filter(|at| at.hello.active).filter(is_expected));
+        let prepared = self.identity().cluster_id;
+        if members.iter().any(|at| at.hello.cluster_id == prepared) {
+            return self.activate(&prepared).map(|()| None);
+        }
+
+        let is_first = self.peers.iter().all(|(name, _)| *name >= self.me.name);
+        Ok(match silent {
+            _ if !members.is_empty() => self.join_any(&members).await.err(),
+            _ if !self.expected.is_empty() => Some(Obstacle::NoMember(self.expected.clone())),
+            [] if is_first => {
+                let formed = self.form(answers.to_vec()).await;
+                formed.err().map(|error| Obstacle::NotFormed(format!("{error:#}")))
+            }
+            [] => Some(Obstacle::NotFirst),
+            _ => Some(Obstacle::Silent(silent.join("; "))),
+        })
+    }
+
+    /// Asks one of the `members` of each cluster, because a peer may have formed its own by mistake.
+    async fn join_any(&self, members: &[&Answer]) -> Result<(), Obstacle> {
+        let mut clusters = BTreeMap::<&str, &Answer>::new();
+        for member in members {
+            let asked = clusters.entry(&member.hello.cluster_id).or_insert(member);
+            if History(asked.hello.history.clone()).contradicts(&member.hello.history) {
+                return Err(Obstacle::TwoHistories(asked.name.clone(), member.name.clone()));
+            }
+
+            // One that still starts has neither a history nor members.
+            let rank = |at: &Answer| (at.hello.history.len(), !at.hello.members.is_empty());
+            if rank(member) > rank(asked) {
+                *asked = member;
+            }
+        }
+
+        let mut refusals = Vec::new();
+        for (cluster_id, Answer { name, address, .. }) in clusters {
+            let Err(error) = self.join(Target::named(name, address), cluster_id).await else {
+                return Ok(());
+            };
+            let why = why_refused(&self.me.name, &error);
+            refusals.push(format!("{name} of the cluster {cluster_id}: {why}"));
+        }
+        Err(Obstacle::Refused(refusals.join("; ")))
+    }
+
     /// Forms a cluster as the first broker by name: stores the plan on all brokers, then activates
-    /// it. `others` has the name, the address and the answer of each other broker.
-    async fn form(&self, others: Vec<(String, String, v1::HelloResponse)>) -> anyhow::Result<()> {
+    /// it.
+    async fn form(&self, others: Vec<Answer>) -> anyhow::Result<()> {
         let cluster_id = uuid::Uuid::new_v4().to_string();
         let mut brokers = vec![Broker { id: 1, ..self.me.clone() }];
-        for (id, (name, peer_address, hello)) in (2..).zip(others.clone()) {
+        for (id, Answer { name, address: peer_address, hello }) in (2..).zip(others.clone()) {
             let v1::HelloResponse { version, feature_level_max, .. } = hello;
             brokers.push(Broker {
                 id,
@@ -277,7 +315,7 @@ impl Formation {
         }
         let state = bytes::Bytes::from(initial_state(&cluster_id, &brokers).encode_to_vec());
         let request = v1::FormRequest { cluster_id: cluster_id.clone(), state: state.clone() };
-        for (name, address, _) in &others {
+        for Answer { name, address, .. } in &others {
             dial::connect(&self.dialer, Target::named(name, address))
                 .await?
                 .prepare(request.clone())
@@ -286,7 +324,7 @@ impl Formation {
         self.prepare(&cluster_id, state)?;
         self.activate(&cluster_id)?;
         tracing::info!(cluster = cluster_id, brokers = brokers.len(), "formed a cluster");
-        for (name, address, _) in &others {
+        for Answer { name, address, .. } in &others {
             // a broker that misses this call asks later, and learns that the cluster exists
             if let Ok(mut peer) = dial::connect(&self.dialer, Target::named(name, address)).await {
                 let _ = peer.activate(request.clone()).await;

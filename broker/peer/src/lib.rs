@@ -7,9 +7,11 @@ pub mod dial;
 pub mod formation;
 pub mod forwarding;
 pub mod introductions;
+mod obstacle;
 pub mod peers;
 pub mod remote;
 pub mod service;
+pub mod strays;
 mod unread;
 
 /// Code that is generated from `proto/peer.proto`.

@@ -156,7 +156,7 @@ impl Peers {
                 cluster_id: self.cluster_id.clone(),
                 broker_id: self.view.broker.0,
                 to_broker_id: to.0,
-                incarnation: 0,
+                ..Default::default()
             },
             removed: self.removed.clone(),
             process: self.process,

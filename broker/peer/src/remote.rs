@@ -57,7 +57,7 @@ impl RemoteBrokers {
             cluster_id: identity.cluster_id,
             broker_id: identity.broker_id,
             to_broker_id: to.0,
-            incarnation: 0,
+            ..Default::default()
         }
     }
 

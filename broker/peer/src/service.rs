@@ -16,7 +16,8 @@ use weir_core::ids::{BrokerId, SubscriptionId};
 use weir_core::machine::metadata::command::{Command, CommandKind};
 use weir_core::machine::metadata::state::{Broker, Phase};
 use weir_core::node::Node;
-use weir_core::node::outgrown::is_outgrown_by;
+use weir_core::node::outgrown::{has_removed, is_outgrown_by};
+use weir_core::recovery::data_loss::History;
 use weir_engine::Engine;
 use weir_engine::Inboxes;
 use weir_engine::auth::audit::{Event, Kind, Outcome};
@@ -107,6 +108,10 @@ impl PeerService {
             );
             return Err(Error::new(ErrorKind::NotAPeer, text));
         }
+        if !hello.history.is_empty() && self.history().contradicts(&hello.history) {
+            let text = format!("broker {} has accepted another loss of data", hello.broker_id);
+            return Err(Error::new(ErrorKind::NotAPeer, text));
+        }
         if hello.to_broker_id != identity.broker_id && self.is_fenced(&hello) {
             let text = format!("broker {} is not a member of the cluster", hello.broker_id);
             return Err(Error::new(ErrorKind::Removed, text));
@@ -117,6 +122,10 @@ impl PeerService {
             return Err(Error::new(ErrorKind::OtherBroker, text));
         }
         Ok(BrokerId(hello.broker_id))
+    }
+
+    fn history(&self) -> History {
+        self.context.get().map(|context| History::of(&context.view.metadata())).unwrap_or_default()
     }
 
     /// Returns true for a caller from before an accepted loss of data that is no member any more.
@@ -189,8 +198,6 @@ impl Caller {
 /// Refuses a sender that is not, or no longer, a member of the cluster.
 async fn check_member(context: &PeerContext, caller: &Caller, from: BrokerId) -> Result<(), Error> {
     let meta = context.view.metadata();
-    let may_be_outgrown = is_outgrown_by(&meta, context.view.broker, from);
-    // ids only grow: a missing one up to the newest was removed; a higher one may have joined since
     let refused = match meta.broker(from) {
         Some(broker) => {
             caller.check_name(&context.metrics, &broker.name)?;
@@ -198,11 +205,12 @@ async fn check_member(context: &PeerContext, caller: &Caller, from: BrokerId) ->
         }
         // a broker without metadata must accept its leader
         None if meta.brokers.is_empty() => None,
-        None if from.0 <= meta.last_id && !may_be_outgrown => Some(ErrorKind::Removed),
+        None if has_removed(&meta, context.view.broker, from) => Some(ErrorKind::Removed),
         None => {
             let is_confirmed = context.introductions.confirm_with_members(from, &meta).await;
             // Without such a proof, whoever reaches the port could stop a single broker.
             let is_proven = is_confirmed || caller.has_certificate();
+            let may_be_outgrown = is_outgrown_by(&meta, context.view.broker, from);
             if may_be_outgrown && is_proven && is_core_outgrown_by(context, from).await {
                 (context.on_outgrown)(from);
             }
@@ -304,6 +312,7 @@ impl Peer for PeerService {
             version: self.formation.me.version.clone(),
             feature_level_max: self.formation.me.supported_level().number(),
             members: self.context.get().map(|c| members(&c.view.metadata())).unwrap_or_default(),
+            history: self.history().0,
         }))
     }
 

@@ -2,9 +2,9 @@
 //! continue without a majority. [`weir_core::recovery::data_loss`] decides; this file asks, stores and reports.
 
 use crate::config::Config;
-use crate::data_dir;
+use crate::{data_dir, identity};
 use anyhow::Context as _;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -110,11 +110,15 @@ impl DataLoss {
             return Ok(BrokerReport { name, ..Default::default() });
         }
 
-        let mut callers = self.callers.lock();
-        callers.retain(|_, called| called.elapsed() < CALLER_WAITS);
-        callers.insert(caller, Instant::now());
+        self.waiting_callers().insert(caller, Instant::now());
         let starting = BrokerReport { name, is_starting: true, ..Default::default() };
         Ok(self.waiting.lock().clone().unwrap_or(starting))
+    }
+
+    fn waiting_callers(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        let mut callers = self.callers.lock();
+        callers.retain(|_, called| called.elapsed() < CALLER_WAITS);
+        callers
     }
 
     /// Returns once the core may open. A plan that was begun is completed even without the option.
@@ -143,16 +147,15 @@ impl DataLoss {
     async fn agree(self: &Arc<Self>, request: LossRequest) -> anyhow::Result<()> {
         let id = &request.id;
         let (mut own, mut meta) = self.prepare(&request).await?;
+        identity::check_name(&self.formation, &meta, &self.data)?;
         let mut logged = None;
         tokio::time::sleep(CALLS_WITHIN).await;
 
         loop {
             *self.waiting.lock() = Some(own.clone());
             let others = self.ask_others(&meta).await;
-            let callers = self.callers.lock().clone().into_iter();
-            let callers = callers.filter(|(_, called)| called.elapsed() < CALLER_WAITS);
-            let callers = Vec::from_iter(callers.map(|(name, _)| name));
-            match own.decide_with_callers(&meta, &others, &callers) {
+            let callers = Vec::from_iter(self.waiting_callers().keys().cloned());
+            match own.decide(&meta, &others, &callers) {
                 LossDecision::Wait(obstacle) => {
                     if logged.as_ref() != Some(&obstacle) {
                         tracing::warn!(id, "waiting to accept the loss of data: {obstacle}");
@@ -211,12 +214,7 @@ impl DataLoss {
 
     /// Returns the reports of the members and configured peers that answer.
     async fn ask_others(&self, meta: &MetadataState) -> Vec<BrokerReport> {
-        let members = meta.brokers.values().filter(|member| !member.peer_address.is_empty());
-        let members = members.map(|member| (member.name.clone(), member.peer_address.clone()));
-        let mut addresses = BTreeMap::from_iter(members);
-        addresses.extend(self.formation.others());
-        addresses.remove(&self.formation.me.name);
-
+        let addresses = self.formation.addresses_with(meta);
         let calls = addresses.into_iter().map(|(name, address)| async move {
             let report = ask(&self.formation, &name, &address).await;
             report.inspect_err(|error| tracing::debug!(name, %error, "no report")).ok()

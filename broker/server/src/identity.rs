@@ -2,13 +2,14 @@
 
 use crate::data_dir::{self, CanReplace};
 use prost::Message as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use weir_core::ids::{BrokerId, Incarnation};
-use weir_core::machine::metadata::state::Broker;
+use weir_core::machine::metadata::state::{Broker, MetadataState};
 use weir_core::storage::{Store as _, StoreError};
 use weir_peer::dial::{Target, hello};
 use weir_peer::formation::{Formation, Identity};
+use weir_peer::strays;
 use weir_store::keys::incarnations::{self, IDENTITY};
 use weir_store::rocks::RocksStore;
 use weir_tls::dial::Dialer;
@@ -30,6 +31,46 @@ pub(crate) fn open(
     })?;
     let save = move |identity: &Identity| store.put_own(IDENTITY, &identity.encode_to_vec());
     Ok(Formation::new(me, peers, expected, identity.unwrap_or_default(), Box::new(save), dialer))
+}
+
+/// Refuses the volume of another member. `stored` is the metadata in the folder `data`.
+pub(crate) fn check_name(
+    own: &Formation,
+    stored: &MetadataState,
+    data: &Path,
+) -> anyhow::Result<()> {
+    let given = &own.me.name;
+    let known = stored.broker(BrokerId(own.identity().broker_id));
+    let Some(known) = known.filter(|known| known.name != *given) else { return Ok(()) };
+
+    anyhow::ensure!(
+        stored.broker_named(given).is_none(),
+        "{} has the data of {}, and {given} is another broker of the cluster; give each broker \
+         its own volume again, their data is intact",
+        data.display(),
+        known.name
+    );
+    tracing::warn!(
+        name = known.name,
+        given,
+        "--name does not rename a broker; its cluster keeps the name"
+    );
+    Ok(())
+}
+
+/// Refuses to serve beside another part of the cluster that has accepted a loss without this one.
+pub(crate) async fn check_history(
+    own: &Formation,
+    stored: &MetadataState,
+    data: &Path,
+) -> anyhow::Result<()> {
+    let Some(rival) = strays::find_rival(own, stored).await else { return Ok(()) };
+    anyhow::bail!(
+        "{rival} serves this cluster, and it and this broker have each accepted a loss of data \
+         without the other. Only one history can continue, and both are intact. To give up this \
+         one, move {} away, and start again. To keep it, first stop the brokers of the other",
+        data_dir::database(data).display()
+    )
 }
 
 /// Dates a store that has lost synced writes back to before its last start, so that it does not

@@ -175,7 +175,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let introductions = Arc::new(Introductions::new(&formation, known));
     let remote = Arc::new(RemoteBrokers::new(formation.clone()));
     let (view, driver) =
-        start_core(&config, &budget, &formation, origin, store, &introductions, &metrics)?;
+        start_core(&config, &budget, &formation, origin, store, &introductions, &metrics).await?;
     let settings = ports.engine_settings.clone();
     let engine =
         Engine::new(view.clone(), driver.clone(), metrics, remote.clone(), settings, budget);
@@ -204,6 +204,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
     let keys = issuer_keys::keep_current(engine.clone(), api.clone(), config.key_fetch_interval);
     exit::spawn("the fetcher of keys", keys);
     exit::spawn("the archiver", archive::supervise(engine.clone(), ports.settings.clone()));
+    exit::spawn("the search for strays", weir_peer::strays::watch(formation, view.clone()));
     spawn_tasks(api, shares);
     let me = Broker { id: broker.0, ..me };
     exit::spawn("the address updater", keep_addresses(engine, me, ports.in_use.clone()));
@@ -300,7 +301,7 @@ fn check_cluster(config: &Config, identity: &Identity) -> anyhow::Result<()> {
 }
 
 /// Starts the core and its streams to other brokers.
-fn start_core(
+async fn start_core(
     config: &Config,
     budget: &Budget,
     formation: &Formation,
@@ -315,8 +316,12 @@ fn start_core(
     let clock = Clock::new();
     let mut shards = open_core(config, budget, identity, origin, store.clone(), &clock)?;
     shards[FIRST_SHARD].set_peers(formation.others().iter().map(|(name, _)| name.as_str()));
+    let stored = shards[FIRST_SHARD].metadata().clone();
+    identity::check_name(formation, &stored, &config.data)?;
+    formation.compare_addresses(&stored);
+    identity::check_history(formation, &stored, &config.data).await?;
+
     let core = &shards[FIRST_SHARD];
-    formation.compare_addresses(core.metadata());
     let driver = Driver::new(core.shards());
     let not_opened = shards.iter().flat_map(|shard| {
         shard.damaged().keys().copied().filter(|id| shard.not_opened(*id).is_some())
@@ -329,21 +334,6 @@ fn start_core(
     if core.metadata().brokers.len() == 1 {
         tracing::info!(
             "a cluster of one broker cannot detect that its volume was rolled back to an older copy"
-        );
-    }
-    if let Some(known) = core.metadata().broker(broker).filter(|b| b.name != config.name) {
-        let given = &config.name;
-        anyhow::ensure!(
-            core.metadata().broker_named(given).is_none(),
-            "{} has the data of {}, and {given} is another broker of the cluster; give each broker \
-             its own volume again, their data is intact",
-            config.data.display(),
-            known.name
-        );
-        tracing::warn!(
-            name = known.name,
-            given,
-            "--name does not rename a broker; its cluster keeps the name"
         );
     }
     let runtime = tokio::runtime::Handle::current();

@@ -22,8 +22,13 @@ pub fn partition_count(cluster: &Cluster, subscription: &v1::Subscription) -> us
     topics.map(|topic| topic.partitions.len()).sum()
 }
 
-/// Returns the report of a broker, with the partitions that it leads.
-async fn describe(client: &Client, broker: &v1::Broker) -> Result<v1::DescribeResponse, String> {
+/// Returns the report of a broker, with the partitions that it leads. The broker of another cluster
+/// may have the same id, for example on a wrong volume.
+async fn describe(
+    client: &Client,
+    cluster_id: &str,
+    broker: &v1::Broker,
+) -> Result<v1::DescribeResponse, String> {
     let channel = client.channel(&broker.client_address).map_err(|error| error.to_string())?;
     let page = |request: v1::DescribeRequest| {
         let mut metadata = v1::metadata_client::MetadataClient::new(channel.clone());
@@ -34,24 +39,14 @@ async fn describe(client: &Client, broker: &v1::Broker) -> Result<v1::DescribeRe
         }
     };
     match pages::describe(v1::DescribeRequest::default(), page).await {
+        Ok(v1::DescribeResponse { cluster_id: other, .. })
+            if !other.is_empty() && other != cluster_id =>
+        {
+            Err(format!("a broker of the cluster {other} answers there; check its volume"))
+        }
         Ok(answer) if answer.broker == broker.id => Ok(answer),
         Ok(answer) => Err(format!("the broker with the id {} answers there", answer.broker)),
         Err(status) => Err(status.message().to_owned()),
-    }
-}
-
-/// As [`describe`]. The broker of another cluster may have the same id, for example on a wrong volume.
-async fn describe_member(
-    client: &Client,
-    cluster_id: &str,
-    broker: &v1::Broker,
-) -> Result<v1::DescribeResponse, String> {
-    let found = tokio::time::timeout(PAGE_WITHIN, client.cluster_at(&broker.client_address));
-    match futures::future::join(found, describe(client, broker)).await {
-        (Ok(Some(other)), _) if other != cluster_id => {
-            Err(format!("a broker of the cluster {other} answers there; check its volume"))
-        }
-        (_, answer) => answer,
     }
 }
 
@@ -67,7 +62,7 @@ pub fn take_survey(client: &Client) -> BoxFuture<'_, Result<Survey, Error>> {
         let taken_ms = weir_proto::now_ms();
         let mut asked = Vec::new();
         for broker in metadata.brokers.iter().filter(|b| !b.client_address.is_empty()) {
-            let answer = describe_member(client, &metadata.cluster_id, broker);
+            let answer = describe(client, &metadata.cluster_id, broker);
             asked.push(async move { (broker.id, answer.await) });
         }
         let answers = futures::future::join_all(asked);

@@ -7083,8 +7083,12 @@ type DescribeResponse struct {
 	// Number of the partitions in which this broker sees that a replica has committed records which
 	// the leader lacks. Only administrators see it.
 	DivergedPartitions uint32 `protobuf:"varint,6,opt,name=diverged_partitions,json=divergedPartitions,proto3" json:"diverged_partitions,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Id of the broker's cluster. Empty before version 0.4.0, and for a caller without any grant.
+	ClusterId string `protobuf:"bytes,7,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// At most eight. Only administrators see them.
+	StrayBrokers  []*StrayBroker `protobuf:"bytes,8,rep,name=stray_brokers,json=strayBrokers,proto3" json:"stray_brokers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -7159,6 +7163,76 @@ func (x *DescribeResponse) GetDivergedPartitions() uint32 {
 	return 0
 }
 
+func (x *DescribeResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *DescribeResponse) GetStrayBrokers() []*StrayBroker {
+	if x != nil {
+		return x.StrayBrokers
+	}
+	return nil
+}
+
+// A broker that is among the configured peers or the lost members of a cluster, and serves clients
+// without it.
+type StrayBroker struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Id of the cluster that it serves. If that is the same one, each side has accepted a loss of data
+	// without the other.
+	ClusterId     string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StrayBroker) Reset() {
+	*x = StrayBroker{}
+	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StrayBroker) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StrayBroker) ProtoMessage() {}
+
+func (x *StrayBroker) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StrayBroker.ProtoReflect.Descriptor instead.
+func (*StrayBroker) Descriptor() ([]byte, []int) {
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *StrayBroker) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *StrayBroker) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
 // Status of a partition, as its leader reports it.
 type PartitionStatus struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -7198,7 +7272,7 @@ type PartitionStatus struct {
 
 func (x *PartitionStatus) Reset() {
 	*x = PartitionStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	mi := &file_weir_v1_weir_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7210,7 +7284,7 @@ func (x *PartitionStatus) String() string {
 func (*PartitionStatus) ProtoMessage() {}
 
 func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[88]
+	mi := &file_weir_v1_weir_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7223,7 +7297,7 @@ func (x *PartitionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStatus.ProtoReflect.Descriptor instead.
 func (*PartitionStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{88}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PartitionStatus) GetTopic() string {
@@ -7355,7 +7429,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[89]
+	mi := &file_weir_v1_weir_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7367,7 +7441,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[89]
+	mi := &file_weir_v1_weir_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7380,7 +7454,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{89}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ReplicaStatus) GetBroker() uint64 {
@@ -7486,7 +7560,7 @@ type SubscriptionStatus struct {
 
 func (x *SubscriptionStatus) Reset() {
 	*x = SubscriptionStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[90]
+	mi := &file_weir_v1_weir_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7498,7 +7572,7 @@ func (x *SubscriptionStatus) String() string {
 func (*SubscriptionStatus) ProtoMessage() {}
 
 func (x *SubscriptionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[90]
+	mi := &file_weir_v1_weir_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7511,7 +7585,7 @@ func (x *SubscriptionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionStatus.ProtoReflect.Descriptor instead.
 func (*SubscriptionStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{90}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SubscriptionStatus) GetSubscription() string {
@@ -7700,7 +7774,7 @@ type GetMetadataRequest struct {
 
 func (x *GetMetadataRequest) Reset() {
 	*x = GetMetadataRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	mi := &file_weir_v1_weir_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7712,7 +7786,7 @@ func (x *GetMetadataRequest) String() string {
 func (*GetMetadataRequest) ProtoMessage() {}
 
 func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[91]
+	mi := &file_weir_v1_weir_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7725,7 +7799,7 @@ func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataRequest.ProtoReflect.Descriptor instead.
 func (*GetMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{91}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GetMetadataRequest) GetTopics() []string {
@@ -7803,7 +7877,7 @@ type GetMetadataResponse struct {
 
 func (x *GetMetadataResponse) Reset() {
 	*x = GetMetadataResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7815,7 +7889,7 @@ func (x *GetMetadataResponse) String() string {
 func (*GetMetadataResponse) ProtoMessage() {}
 
 func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[92]
+	mi := &file_weir_v1_weir_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7828,7 +7902,7 @@ func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataResponse.ProtoReflect.Descriptor instead.
 func (*GetMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{92}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GetMetadataResponse) GetClusterId() string {
@@ -7968,7 +8042,7 @@ type ArchiveStatus struct {
 
 func (x *ArchiveStatus) Reset() {
 	*x = ArchiveStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7980,7 +8054,7 @@ func (x *ArchiveStatus) String() string {
 func (*ArchiveStatus) ProtoMessage() {}
 
 func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[93]
+	mi := &file_weir_v1_weir_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7993,7 +8067,7 @@ func (x *ArchiveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveStatus.ProtoReflect.Descriptor instead.
 func (*ArchiveStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{93}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ArchiveStatus) GetUrl() string {
@@ -8074,7 +8148,7 @@ type ArchiveRecovery struct {
 
 func (x *ArchiveRecovery) Reset() {
 	*x = ArchiveRecovery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8086,7 +8160,7 @@ func (x *ArchiveRecovery) String() string {
 func (*ArchiveRecovery) ProtoMessage() {}
 
 func (x *ArchiveRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[94]
+	mi := &file_weir_v1_weir_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8099,7 +8173,7 @@ func (x *ArchiveRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRecovery.ProtoReflect.Descriptor instead.
 func (*ArchiveRecovery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{94}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ArchiveRecovery) GetPoint() *ArchivePoint {
@@ -8135,7 +8209,7 @@ type ArchivePoint struct {
 
 func (x *ArchivePoint) Reset() {
 	*x = ArchivePoint{}
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8147,7 +8221,7 @@ func (x *ArchivePoint) String() string {
 func (*ArchivePoint) ProtoMessage() {}
 
 func (x *ArchivePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[95]
+	mi := &file_weir_v1_weir_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8160,7 +8234,7 @@ func (x *ArchivePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivePoint.ProtoReflect.Descriptor instead.
 func (*ArchivePoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{95}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ArchivePoint) GetNumber() uint64 {
@@ -8201,7 +8275,7 @@ type Broker struct {
 
 func (x *Broker) Reset() {
 	*x = Broker{}
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8213,7 +8287,7 @@ func (x *Broker) String() string {
 func (*Broker) ProtoMessage() {}
 
 func (x *Broker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[96]
+	mi := &file_weir_v1_weir_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8226,7 +8300,7 @@ func (x *Broker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Broker.ProtoReflect.Descriptor instead.
 func (*Broker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{96}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Broker) GetId() uint64 {
@@ -8314,7 +8388,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8326,7 +8400,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[97]
+	mi := &file_weir_v1_weir_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8339,7 +8413,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{97}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Topic) GetName() string {
@@ -8427,7 +8501,7 @@ type Partition struct {
 
 func (x *Partition) Reset() {
 	*x = Partition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8439,7 +8513,7 @@ func (x *Partition) String() string {
 func (*Partition) ProtoMessage() {}
 
 func (x *Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[98]
+	mi := &file_weir_v1_weir_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8452,7 +8526,7 @@ func (x *Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Partition.ProtoReflect.Descriptor instead.
 func (*Partition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{98}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Partition) GetPartition() uint32 {
@@ -8545,7 +8619,7 @@ type TopicSpec struct {
 
 func (x *TopicSpec) Reset() {
 	*x = TopicSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8557,7 +8631,7 @@ func (x *TopicSpec) String() string {
 func (*TopicSpec) ProtoMessage() {}
 
 func (x *TopicSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[99]
+	mi := &file_weir_v1_weir_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8570,7 +8644,7 @@ func (x *TopicSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicSpec.ProtoReflect.Descriptor instead.
 func (*TopicSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{99}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *TopicSpec) GetPartitions() uint32 {
@@ -8685,7 +8759,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8697,7 +8771,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[100]
+	mi := &file_weir_v1_weir_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8710,7 +8784,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{100}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -8782,7 +8856,7 @@ type Subscription struct {
 
 func (x *Subscription) Reset() {
 	*x = Subscription{}
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8794,7 +8868,7 @@ func (x *Subscription) String() string {
 func (*Subscription) ProtoMessage() {}
 
 func (x *Subscription) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[101]
+	mi := &file_weir_v1_weir_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8807,7 +8881,7 @@ func (x *Subscription) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscription.ProtoReflect.Descriptor instead.
 func (*Subscription) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{101}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Subscription) GetName() string {
@@ -8921,7 +8995,7 @@ type PolicyEffect struct {
 
 func (x *PolicyEffect) Reset() {
 	*x = PolicyEffect{}
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8933,7 +9007,7 @@ func (x *PolicyEffect) String() string {
 func (*PolicyEffect) ProtoMessage() {}
 
 func (x *PolicyEffect) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[102]
+	mi := &file_weir_v1_weir_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8946,7 +9020,7 @@ func (x *PolicyEffect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyEffect.ProtoReflect.Descriptor instead.
 func (*PolicyEffect) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{102}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PolicyEffect) GetName() string {
@@ -8995,7 +9069,7 @@ type Queue struct {
 
 func (x *Queue) Reset() {
 	*x = Queue{}
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9007,7 +9081,7 @@ func (x *Queue) String() string {
 func (*Queue) ProtoMessage() {}
 
 func (x *Queue) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[103]
+	mi := &file_weir_v1_weir_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9020,7 +9094,7 @@ func (x *Queue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Queue.ProtoReflect.Descriptor instead.
 func (*Queue) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{103}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Queue) GetArguments() map[string]string {
@@ -9092,7 +9166,7 @@ type EarlierLifetime struct {
 
 func (x *EarlierLifetime) Reset() {
 	*x = EarlierLifetime{}
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9104,7 +9178,7 @@ func (x *EarlierLifetime) String() string {
 func (*EarlierLifetime) ProtoMessage() {}
 
 func (x *EarlierLifetime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[104]
+	mi := &file_weir_v1_weir_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9117,7 +9191,7 @@ func (x *EarlierLifetime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierLifetime.ProtoReflect.Descriptor instead.
 func (*EarlierLifetime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{104}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *EarlierLifetime) GetUntilMs() uint64 {
@@ -9147,7 +9221,7 @@ type DeadLetterExchange struct {
 
 func (x *DeadLetterExchange) Reset() {
 	*x = DeadLetterExchange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9159,7 +9233,7 @@ func (x *DeadLetterExchange) String() string {
 func (*DeadLetterExchange) ProtoMessage() {}
 
 func (x *DeadLetterExchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[105]
+	mi := &file_weir_v1_weir_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9172,7 +9246,7 @@ func (x *DeadLetterExchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterExchange.ProtoReflect.Descriptor instead.
 func (*DeadLetterExchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{105}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DeadLetterExchange) GetExchange() string {
@@ -9270,7 +9344,7 @@ type SubscriptionSpec struct {
 
 func (x *SubscriptionSpec) Reset() {
 	*x = SubscriptionSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9282,7 +9356,7 @@ func (x *SubscriptionSpec) String() string {
 func (*SubscriptionSpec) ProtoMessage() {}
 
 func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[106]
+	mi := &file_weir_v1_weir_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9295,7 +9369,7 @@ func (x *SubscriptionSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubscriptionSpec.ProtoReflect.Descriptor instead.
 func (*SubscriptionSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{106}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SubscriptionSpec) GetTopic() string {
@@ -9499,7 +9573,7 @@ type QueueSettings struct {
 
 func (x *QueueSettings) Reset() {
 	*x = QueueSettings{}
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9511,7 +9585,7 @@ func (x *QueueSettings) String() string {
 func (*QueueSettings) ProtoMessage() {}
 
 func (x *QueueSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[107]
+	mi := &file_weir_v1_weir_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9524,7 +9598,7 @@ func (x *QueueSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueSettings.ProtoReflect.Descriptor instead.
 func (*QueueSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{107}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *QueueSettings) GetQuorum() bool {
@@ -9578,7 +9652,7 @@ type BacklogQuota struct {
 
 func (x *BacklogQuota) Reset() {
 	*x = BacklogQuota{}
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9590,7 +9664,7 @@ func (x *BacklogQuota) String() string {
 func (*BacklogQuota) ProtoMessage() {}
 
 func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[108]
+	mi := &file_weir_v1_weir_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9603,7 +9677,7 @@ func (x *BacklogQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BacklogQuota.ProtoReflect.Descriptor instead.
 func (*BacklogQuota) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{108}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *BacklogQuota) GetMessages() uint64 {
@@ -9646,7 +9720,7 @@ type Push struct {
 
 func (x *Push) Reset() {
 	*x = Push{}
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9658,7 +9732,7 @@ func (x *Push) String() string {
 func (*Push) ProtoMessage() {}
 
 func (x *Push) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[109]
+	mi := &file_weir_v1_weir_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9671,7 +9745,7 @@ func (x *Push) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Push.ProtoReflect.Descriptor instead.
 func (*Push) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{109}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Push) GetEndpoint() string {
@@ -9714,7 +9788,7 @@ type PushHeader struct {
 
 func (x *PushHeader) Reset() {
 	*x = PushHeader{}
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9726,7 +9800,7 @@ func (x *PushHeader) String() string {
 func (*PushHeader) ProtoMessage() {}
 
 func (x *PushHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[110]
+	mi := &file_weir_v1_weir_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9739,7 +9813,7 @@ func (x *PushHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushHeader.ProtoReflect.Descriptor instead.
 func (*PushHeader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{110}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PushHeader) GetName() string {
@@ -9774,7 +9848,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9786,7 +9860,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[111]
+	mi := &file_weir_v1_weir_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9799,7 +9873,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{111}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Group) GetName() string {
@@ -9847,7 +9921,7 @@ type GroupTopic struct {
 
 func (x *GroupTopic) Reset() {
 	*x = GroupTopic{}
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9859,7 +9933,7 @@ func (x *GroupTopic) String() string {
 func (*GroupTopic) ProtoMessage() {}
 
 func (x *GroupTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[112]
+	mi := &file_weir_v1_weir_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9872,7 +9946,7 @@ func (x *GroupTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTopic.ProtoReflect.Descriptor instead.
 func (*GroupTopic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{112}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *GroupTopic) GetName() string {
@@ -9900,7 +9974,7 @@ type GroupOffset struct {
 
 func (x *GroupOffset) Reset() {
 	*x = GroupOffset{}
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9912,7 +9986,7 @@ func (x *GroupOffset) String() string {
 func (*GroupOffset) ProtoMessage() {}
 
 func (x *GroupOffset) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[113]
+	mi := &file_weir_v1_weir_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9925,7 +9999,7 @@ func (x *GroupOffset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupOffset.ProtoReflect.Descriptor instead.
 func (*GroupOffset) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{113}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *GroupOffset) GetPartition() uint32 {
@@ -9957,7 +10031,7 @@ type GroupMember struct {
 
 func (x *GroupMember) Reset() {
 	*x = GroupMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9969,7 +10043,7 @@ func (x *GroupMember) String() string {
 func (*GroupMember) ProtoMessage() {}
 
 func (x *GroupMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[114]
+	mi := &file_weir_v1_weir_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9982,7 +10056,7 @@ func (x *GroupMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupMember.ProtoReflect.Descriptor instead.
 func (*GroupMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{114}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *GroupMember) GetId() string {
@@ -10031,7 +10105,7 @@ type GroupAssignment struct {
 
 func (x *GroupAssignment) Reset() {
 	*x = GroupAssignment{}
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10043,7 +10117,7 @@ func (x *GroupAssignment) String() string {
 func (*GroupAssignment) ProtoMessage() {}
 
 func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[115]
+	mi := &file_weir_v1_weir_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10056,7 +10130,7 @@ func (x *GroupAssignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupAssignment.ProtoReflect.Descriptor instead.
 func (*GroupAssignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{115}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *GroupAssignment) GetTopic() string {
@@ -10085,7 +10159,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10097,7 +10171,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[116]
+	mi := &file_weir_v1_weir_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10110,7 +10184,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{116}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListGroupsRequest) GetCoordinator() uint32 {
@@ -10140,7 +10214,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10152,7 +10226,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[117]
+	mi := &file_weir_v1_weir_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10165,7 +10239,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{117}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*Group {
@@ -10198,7 +10272,7 @@ type DescribeGroupRequest struct {
 
 func (x *DescribeGroupRequest) Reset() {
 	*x = DescribeGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10210,7 +10284,7 @@ func (x *DescribeGroupRequest) String() string {
 func (*DescribeGroupRequest) ProtoMessage() {}
 
 func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[118]
+	mi := &file_weir_v1_weir_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10223,7 +10297,7 @@ func (x *DescribeGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupRequest.ProtoReflect.Descriptor instead.
 func (*DescribeGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{118}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *DescribeGroupRequest) GetName() string {
@@ -10247,7 +10321,7 @@ type DescribeGroupResponse struct {
 
 func (x *DescribeGroupResponse) Reset() {
 	*x = DescribeGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10259,7 +10333,7 @@ func (x *DescribeGroupResponse) String() string {
 func (*DescribeGroupResponse) ProtoMessage() {}
 
 func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[119]
+	mi := &file_weir_v1_weir_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10272,7 +10346,7 @@ func (x *DescribeGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeGroupResponse.ProtoReflect.Descriptor instead.
 func (*DescribeGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{119}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *DescribeGroupResponse) GetGroup() *Group {
@@ -10314,7 +10388,7 @@ type ResetGroupRequest struct {
 
 func (x *ResetGroupRequest) Reset() {
 	*x = ResetGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10326,7 +10400,7 @@ func (x *ResetGroupRequest) String() string {
 func (*ResetGroupRequest) ProtoMessage() {}
 
 func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[120]
+	mi := &file_weir_v1_weir_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10339,7 +10413,7 @@ func (x *ResetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupRequest.ProtoReflect.Descriptor instead.
 func (*ResetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{120}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ResetGroupRequest) GetName() string {
@@ -10364,7 +10438,7 @@ type ResetGroupResponse struct {
 
 func (x *ResetGroupResponse) Reset() {
 	*x = ResetGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10376,7 +10450,7 @@ func (x *ResetGroupResponse) String() string {
 func (*ResetGroupResponse) ProtoMessage() {}
 
 func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[121]
+	mi := &file_weir_v1_weir_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10389,7 +10463,7 @@ func (x *ResetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetGroupResponse.ProtoReflect.Descriptor instead.
 func (*ResetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{121}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
 }
 
 type DeleteGroupRequest struct {
@@ -10401,7 +10475,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10413,7 +10487,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[122]
+	mi := &file_weir_v1_weir_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10426,7 +10500,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{122}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -10444,7 +10518,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10456,7 +10530,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[123]
+	mi := &file_weir_v1_weir_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10469,7 +10543,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{123}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
 }
 
 type InboxRequest struct {
@@ -10480,7 +10554,7 @@ type InboxRequest struct {
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10492,7 +10566,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[124]
+	mi := &file_weir_v1_weir_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10505,7 +10579,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{124}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
 }
 
 type InboxMessage struct {
@@ -10519,7 +10593,7 @@ type InboxMessage struct {
 
 func (x *InboxMessage) Reset() {
 	*x = InboxMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10531,7 +10605,7 @@ func (x *InboxMessage) String() string {
 func (*InboxMessage) ProtoMessage() {}
 
 func (x *InboxMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[125]
+	mi := &file_weir_v1_weir_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10544,7 +10618,7 @@ func (x *InboxMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxMessage.ProtoReflect.Descriptor instead.
 func (*InboxMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{125}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *InboxMessage) GetAddress() string {
@@ -10572,7 +10646,7 @@ type ReplyRequest struct {
 
 func (x *ReplyRequest) Reset() {
 	*x = ReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10584,7 +10658,7 @@ func (x *ReplyRequest) String() string {
 func (*ReplyRequest) ProtoMessage() {}
 
 func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[126]
+	mi := &file_weir_v1_weir_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10597,7 +10671,7 @@ func (x *ReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyRequest.ProtoReflect.Descriptor instead.
 func (*ReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{126}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ReplyRequest) GetAddress() string {
@@ -10622,7 +10696,7 @@ type ReplyResponse struct {
 
 func (x *ReplyResponse) Reset() {
 	*x = ReplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10634,7 +10708,7 @@ func (x *ReplyResponse) String() string {
 func (*ReplyResponse) ProtoMessage() {}
 
 func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[127]
+	mi := &file_weir_v1_weir_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10647,7 +10721,7 @@ func (x *ReplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplyResponse.ProtoReflect.Descriptor instead.
 func (*ReplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{127}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
 }
 
 type ApplyTopicRequest struct {
@@ -10664,7 +10738,7 @@ type ApplyTopicRequest struct {
 
 func (x *ApplyTopicRequest) Reset() {
 	*x = ApplyTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10676,7 +10750,7 @@ func (x *ApplyTopicRequest) String() string {
 func (*ApplyTopicRequest) ProtoMessage() {}
 
 func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[128]
+	mi := &file_weir_v1_weir_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10689,7 +10763,7 @@ func (x *ApplyTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyTopicRequest.ProtoReflect.Descriptor instead.
 func (*ApplyTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{128}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ApplyTopicRequest) GetName() string {
@@ -10734,7 +10808,7 @@ type ApplySubscriptionRequest struct {
 
 func (x *ApplySubscriptionRequest) Reset() {
 	*x = ApplySubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10746,7 +10820,7 @@ func (x *ApplySubscriptionRequest) String() string {
 func (*ApplySubscriptionRequest) ProtoMessage() {}
 
 func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[129]
+	mi := &file_weir_v1_weir_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10759,7 +10833,7 @@ func (x *ApplySubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplySubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ApplySubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{129}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ApplySubscriptionRequest) GetName() string {
@@ -10806,7 +10880,7 @@ type ChangeTopicRequest struct {
 
 func (x *ChangeTopicRequest) Reset() {
 	*x = ChangeTopicRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10818,7 +10892,7 @@ func (x *ChangeTopicRequest) String() string {
 func (*ChangeTopicRequest) ProtoMessage() {}
 
 func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[130]
+	mi := &file_weir_v1_weir_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10831,7 +10905,7 @@ func (x *ChangeTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTopicRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTopicRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{130}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ChangeTopicRequest) GetName() string {
@@ -10884,7 +10958,7 @@ type ChangeSubscriptionRequest struct {
 
 func (x *ChangeSubscriptionRequest) Reset() {
 	*x = ChangeSubscriptionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10896,7 +10970,7 @@ func (x *ChangeSubscriptionRequest) String() string {
 func (*ChangeSubscriptionRequest) ProtoMessage() {}
 
 func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[131]
+	mi := &file_weir_v1_weir_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10909,7 +10983,7 @@ func (x *ChangeSubscriptionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSubscriptionRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSubscriptionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{131}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ChangeSubscriptionRequest) GetName() string {
@@ -10958,7 +11032,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10970,7 +11044,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[132]
+	mi := &file_weir_v1_weir_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10983,7 +11057,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{132}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *SnapshotRequest) GetSubscription() string {
@@ -11009,7 +11083,7 @@ type OpenRedriveRequest struct {
 
 func (x *OpenRedriveRequest) Reset() {
 	*x = OpenRedriveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11021,7 +11095,7 @@ func (x *OpenRedriveRequest) String() string {
 func (*OpenRedriveRequest) ProtoMessage() {}
 
 func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[133]
+	mi := &file_weir_v1_weir_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11034,7 +11108,7 @@ func (x *OpenRedriveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveRequest.ProtoReflect.Descriptor instead.
 func (*OpenRedriveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{133}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *OpenRedriveRequest) GetSubscription() string {
@@ -11055,7 +11129,7 @@ type OpenRedriveResponse struct {
 
 func (x *OpenRedriveResponse) Reset() {
 	*x = OpenRedriveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11067,7 +11141,7 @@ func (x *OpenRedriveResponse) String() string {
 func (*OpenRedriveResponse) ProtoMessage() {}
 
 func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[134]
+	mi := &file_weir_v1_weir_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11080,7 +11154,7 @@ func (x *OpenRedriveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRedriveResponse.ProtoReflect.Descriptor instead.
 func (*OpenRedriveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{134}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *OpenRedriveResponse) GetPositions() []string {
@@ -11103,7 +11177,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11115,7 +11189,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[135]
+	mi := &file_weir_v1_weir_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11128,7 +11202,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{135}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *DeleteRequest) GetName() string {
@@ -11161,7 +11235,7 @@ type AddBrokerRequest struct {
 
 func (x *AddBrokerRequest) Reset() {
 	*x = AddBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11173,7 +11247,7 @@ func (x *AddBrokerRequest) String() string {
 func (*AddBrokerRequest) ProtoMessage() {}
 
 func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[136]
+	mi := &file_weir_v1_weir_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11186,7 +11260,7 @@ func (x *AddBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerRequest.ProtoReflect.Descriptor instead.
 func (*AddBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{136}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *AddBrokerRequest) GetName() string {
@@ -11205,7 +11279,7 @@ type AddBrokerResponse struct {
 
 func (x *AddBrokerResponse) Reset() {
 	*x = AddBrokerResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11217,7 +11291,7 @@ func (x *AddBrokerResponse) String() string {
 func (*AddBrokerResponse) ProtoMessage() {}
 
 func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[137]
+	mi := &file_weir_v1_weir_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11230,7 +11304,7 @@ func (x *AddBrokerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddBrokerResponse.ProtoReflect.Descriptor instead.
 func (*AddBrokerResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{137}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *AddBrokerResponse) GetId() uint64 {
@@ -11252,7 +11326,7 @@ type DrainBrokerRequest struct {
 
 func (x *DrainBrokerRequest) Reset() {
 	*x = DrainBrokerRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11264,7 +11338,7 @@ func (x *DrainBrokerRequest) String() string {
 func (*DrainBrokerRequest) ProtoMessage() {}
 
 func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[138]
+	mi := &file_weir_v1_weir_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11277,7 +11351,7 @@ func (x *DrainBrokerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainBrokerRequest.ProtoReflect.Descriptor instead.
 func (*DrainBrokerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{138}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *DrainBrokerRequest) GetId() uint64 {
@@ -11305,7 +11379,7 @@ type SetBrokerRackRequest struct {
 
 func (x *SetBrokerRackRequest) Reset() {
 	*x = SetBrokerRackRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11317,7 +11391,7 @@ func (x *SetBrokerRackRequest) String() string {
 func (*SetBrokerRackRequest) ProtoMessage() {}
 
 func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[139]
+	mi := &file_weir_v1_weir_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11330,7 +11404,7 @@ func (x *SetBrokerRackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBrokerRackRequest.ProtoReflect.Descriptor instead.
 func (*SetBrokerRackRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{139}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *SetBrokerRackRequest) GetId() uint64 {
@@ -11355,7 +11429,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11367,7 +11441,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[140]
+	mi := &file_weir_v1_weir_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11380,7 +11454,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{140}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
 }
 
 type FinalizeUpgradeResponse struct {
@@ -11393,7 +11467,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11405,7 +11479,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[141]
+	mi := &file_weir_v1_weir_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11418,7 +11492,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{141}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *FinalizeUpgradeResponse) GetFeatureLevel() uint32 {
@@ -11438,7 +11512,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11450,7 +11524,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[142]
+	mi := &file_weir_v1_weir_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11463,7 +11537,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{142}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *SetLogLevelRequest) GetFilter() string {
@@ -11483,7 +11557,7 @@ type ApplyResponse struct {
 
 func (x *ApplyResponse) Reset() {
 	*x = ApplyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11495,7 +11569,7 @@ func (x *ApplyResponse) String() string {
 func (*ApplyResponse) ProtoMessage() {}
 
 func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[143]
+	mi := &file_weir_v1_weir_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11508,7 +11582,7 @@ func (x *ApplyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyResponse.ProtoReflect.Descriptor instead.
 func (*ApplyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{143}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ApplyResponse) GetVersion() uint64 {
@@ -11542,7 +11616,7 @@ type ExchangeSpec struct {
 
 func (x *ExchangeSpec) Reset() {
 	*x = ExchangeSpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11554,7 +11628,7 @@ func (x *ExchangeSpec) String() string {
 func (*ExchangeSpec) ProtoMessage() {}
 
 func (x *ExchangeSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[144]
+	mi := &file_weir_v1_weir_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11567,7 +11641,7 @@ func (x *ExchangeSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeSpec.ProtoReflect.Descriptor instead.
 func (*ExchangeSpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{144}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ExchangeSpec) GetType() ExchangeType {
@@ -11649,7 +11723,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11661,7 +11735,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[145]
+	mi := &file_weir_v1_weir_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11674,7 +11748,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{145}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Exchange) GetName() string {
@@ -11754,7 +11828,7 @@ type Binding struct {
 
 func (x *Binding) Reset() {
 	*x = Binding{}
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11766,7 +11840,7 @@ func (x *Binding) String() string {
 func (*Binding) ProtoMessage() {}
 
 func (x *Binding) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[146]
+	mi := &file_weir_v1_weir_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11779,7 +11853,7 @@ func (x *Binding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Binding.ProtoReflect.Descriptor instead.
 func (*Binding) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{146}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Binding) GetSource() string {
@@ -11834,7 +11908,7 @@ type ApplyExchangeRequest struct {
 
 func (x *ApplyExchangeRequest) Reset() {
 	*x = ApplyExchangeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11846,7 +11920,7 @@ func (x *ApplyExchangeRequest) String() string {
 func (*ApplyExchangeRequest) ProtoMessage() {}
 
 func (x *ApplyExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[147]
+	mi := &file_weir_v1_weir_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11859,7 +11933,7 @@ func (x *ApplyExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyExchangeRequest.ProtoReflect.Descriptor instead.
 func (*ApplyExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{147}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ApplyExchangeRequest) GetName() string {
@@ -11906,7 +11980,7 @@ type GetExchangeRequest struct {
 
 func (x *GetExchangeRequest) Reset() {
 	*x = GetExchangeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11918,7 +11992,7 @@ func (x *GetExchangeRequest) String() string {
 func (*GetExchangeRequest) ProtoMessage() {}
 
 func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[148]
+	mi := &file_weir_v1_weir_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11931,7 +12005,7 @@ func (x *GetExchangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetExchangeRequest.ProtoReflect.Descriptor instead.
 func (*GetExchangeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{148}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *GetExchangeRequest) GetName() string {
@@ -11951,7 +12025,7 @@ type ListExchangesRequest struct {
 
 func (x *ListExchangesRequest) Reset() {
 	*x = ListExchangesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11963,7 +12037,7 @@ func (x *ListExchangesRequest) String() string {
 func (*ListExchangesRequest) ProtoMessage() {}
 
 func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[149]
+	mi := &file_weir_v1_weir_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11976,7 +12050,7 @@ func (x *ListExchangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesRequest.ProtoReflect.Descriptor instead.
 func (*ListExchangesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{149}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ListExchangesRequest) GetPageToken() string {
@@ -11997,7 +12071,7 @@ type ListExchangesResponse struct {
 
 func (x *ListExchangesResponse) Reset() {
 	*x = ListExchangesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12009,7 +12083,7 @@ func (x *ListExchangesResponse) String() string {
 func (*ListExchangesResponse) ProtoMessage() {}
 
 func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[150]
+	mi := &file_weir_v1_weir_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12022,7 +12096,7 @@ func (x *ListExchangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExchangesResponse.ProtoReflect.Descriptor instead.
 func (*ListExchangesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{150}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ListExchangesResponse) GetExchanges() []*Exchange {
@@ -12050,7 +12124,7 @@ type ListBindingsRequest struct {
 
 func (x *ListBindingsRequest) Reset() {
 	*x = ListBindingsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[151]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12062,7 +12136,7 @@ func (x *ListBindingsRequest) String() string {
 func (*ListBindingsRequest) ProtoMessage() {}
 
 func (x *ListBindingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[151]
+	mi := &file_weir_v1_weir_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12075,7 +12149,7 @@ func (x *ListBindingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBindingsRequest.ProtoReflect.Descriptor instead.
 func (*ListBindingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{151}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ListBindingsRequest) GetExchange() string {
@@ -12103,7 +12177,7 @@ type ListBindingsResponse struct {
 
 func (x *ListBindingsResponse) Reset() {
 	*x = ListBindingsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[152]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12115,7 +12189,7 @@ func (x *ListBindingsResponse) String() string {
 func (*ListBindingsResponse) ProtoMessage() {}
 
 func (x *ListBindingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[152]
+	mi := &file_weir_v1_weir_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12128,7 +12202,7 @@ func (x *ListBindingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBindingsResponse.ProtoReflect.Descriptor instead.
 func (*ListBindingsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{152}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ListBindingsResponse) GetBindings() []*BindingStatus {
@@ -12156,7 +12230,7 @@ type BindingStatus struct {
 
 func (x *BindingStatus) Reset() {
 	*x = BindingStatus{}
-	mi := &file_weir_v1_weir_proto_msgTypes[153]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12168,7 +12242,7 @@ func (x *BindingStatus) String() string {
 func (*BindingStatus) ProtoMessage() {}
 
 func (x *BindingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[153]
+	mi := &file_weir_v1_weir_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12181,7 +12255,7 @@ func (x *BindingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindingStatus.ProtoReflect.Descriptor instead.
 func (*BindingStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{153}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *BindingStatus) GetBinding() *Binding {
@@ -12213,7 +12287,7 @@ type DeclareDefinitionsRequest struct {
 
 func (x *DeclareDefinitionsRequest) Reset() {
 	*x = DeclareDefinitionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[154]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12225,7 +12299,7 @@ func (x *DeclareDefinitionsRequest) String() string {
 func (*DeclareDefinitionsRequest) ProtoMessage() {}
 
 func (x *DeclareDefinitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[154]
+	mi := &file_weir_v1_weir_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12238,7 +12312,7 @@ func (x *DeclareDefinitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeclareDefinitionsRequest.ProtoReflect.Descriptor instead.
 func (*DeclareDefinitionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{154}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *DeclareDefinitionsRequest) GetExchanges() []*ExchangeDefinition {
@@ -12279,7 +12353,7 @@ type ExchangeDefinition struct {
 
 func (x *ExchangeDefinition) Reset() {
 	*x = ExchangeDefinition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[155]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12291,7 +12365,7 @@ func (x *ExchangeDefinition) String() string {
 func (*ExchangeDefinition) ProtoMessage() {}
 
 func (x *ExchangeDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[155]
+	mi := &file_weir_v1_weir_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12304,7 +12378,7 @@ func (x *ExchangeDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExchangeDefinition.ProtoReflect.Descriptor instead.
 func (*ExchangeDefinition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{155}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *ExchangeDefinition) GetName() string {
@@ -12334,7 +12408,7 @@ type QueueDefinition struct {
 
 func (x *QueueDefinition) Reset() {
 	*x = QueueDefinition{}
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12346,7 +12420,7 @@ func (x *QueueDefinition) String() string {
 func (*QueueDefinition) ProtoMessage() {}
 
 func (x *QueueDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[156]
+	mi := &file_weir_v1_weir_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12359,7 +12433,7 @@ func (x *QueueDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDefinition.ProtoReflect.Descriptor instead.
 func (*QueueDefinition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{156}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *QueueDefinition) GetName() string {
@@ -12392,7 +12466,7 @@ type QueuePolicy struct {
 
 func (x *QueuePolicy) Reset() {
 	*x = QueuePolicy{}
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12404,7 +12478,7 @@ func (x *QueuePolicy) String() string {
 func (*QueuePolicy) ProtoMessage() {}
 
 func (x *QueuePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[157]
+	mi := &file_weir_v1_weir_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12417,7 +12491,7 @@ func (x *QueuePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePolicy.ProtoReflect.Descriptor instead.
 func (*QueuePolicy) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{157}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *QueuePolicy) GetName() string {
@@ -12466,7 +12540,7 @@ type QueuePolicySpec struct {
 
 func (x *QueuePolicySpec) Reset() {
 	*x = QueuePolicySpec{}
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12478,7 +12552,7 @@ func (x *QueuePolicySpec) String() string {
 func (*QueuePolicySpec) ProtoMessage() {}
 
 func (x *QueuePolicySpec) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[158]
+	mi := &file_weir_v1_weir_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12491,7 +12565,7 @@ func (x *QueuePolicySpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueuePolicySpec.ProtoReflect.Descriptor instead.
 func (*QueuePolicySpec) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{158}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *QueuePolicySpec) GetPattern() string {
@@ -12535,7 +12609,7 @@ type ApplyQueuePolicyRequest struct {
 
 func (x *ApplyQueuePolicyRequest) Reset() {
 	*x = ApplyQueuePolicyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12547,7 +12621,7 @@ func (x *ApplyQueuePolicyRequest) String() string {
 func (*ApplyQueuePolicyRequest) ProtoMessage() {}
 
 func (x *ApplyQueuePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[159]
+	mi := &file_weir_v1_weir_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12560,7 +12634,7 @@ func (x *ApplyQueuePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyQueuePolicyRequest.ProtoReflect.Descriptor instead.
 func (*ApplyQueuePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{159}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ApplyQueuePolicyRequest) GetPolicy() *QueuePolicy {
@@ -12593,7 +12667,7 @@ type GetQueuePolicyRequest struct {
 
 func (x *GetQueuePolicyRequest) Reset() {
 	*x = GetQueuePolicyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12605,7 +12679,7 @@ func (x *GetQueuePolicyRequest) String() string {
 func (*GetQueuePolicyRequest) ProtoMessage() {}
 
 func (x *GetQueuePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[160]
+	mi := &file_weir_v1_weir_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12618,7 +12692,7 @@ func (x *GetQueuePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueuePolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetQueuePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{160}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *GetQueuePolicyRequest) GetName() string {
@@ -12638,7 +12712,7 @@ type ListQueuePoliciesRequest struct {
 
 func (x *ListQueuePoliciesRequest) Reset() {
 	*x = ListQueuePoliciesRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12650,7 +12724,7 @@ func (x *ListQueuePoliciesRequest) String() string {
 func (*ListQueuePoliciesRequest) ProtoMessage() {}
 
 func (x *ListQueuePoliciesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[161]
+	mi := &file_weir_v1_weir_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12663,7 +12737,7 @@ func (x *ListQueuePoliciesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuePoliciesRequest.ProtoReflect.Descriptor instead.
 func (*ListQueuePoliciesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{161}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ListQueuePoliciesRequest) GetPageToken() string {
@@ -12684,7 +12758,7 @@ type ListQueuePoliciesResponse struct {
 
 func (x *ListQueuePoliciesResponse) Reset() {
 	*x = ListQueuePoliciesResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12696,7 +12770,7 @@ func (x *ListQueuePoliciesResponse) String() string {
 func (*ListQueuePoliciesResponse) ProtoMessage() {}
 
 func (x *ListQueuePoliciesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[162]
+	mi := &file_weir_v1_weir_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12709,7 +12783,7 @@ func (x *ListQueuePoliciesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListQueuePoliciesResponse.ProtoReflect.Descriptor instead.
 func (*ListQueuePoliciesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{162}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *ListQueuePoliciesResponse) GetPolicies() []*QueuePolicy {
@@ -12737,7 +12811,7 @@ type ArchiveRequest struct {
 
 func (x *ArchiveRequest) Reset() {
 	*x = ArchiveRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12749,7 +12823,7 @@ func (x *ArchiveRequest) String() string {
 func (*ArchiveRequest) ProtoMessage() {}
 
 func (x *ArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[163]
+	mi := &file_weir_v1_weir_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12762,7 +12836,7 @@ func (x *ArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveRequest.ProtoReflect.Descriptor instead.
 func (*ArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{163}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *ArchiveRequest) GetHello() *PeerHello {
@@ -12788,7 +12862,7 @@ type ArchiveResponse struct {
 
 func (x *ArchiveResponse) Reset() {
 	*x = ArchiveResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12800,7 +12874,7 @@ func (x *ArchiveResponse) String() string {
 func (*ArchiveResponse) ProtoMessage() {}
 
 func (x *ArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[164]
+	mi := &file_weir_v1_weir_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12813,7 +12887,7 @@ func (x *ArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveResponse.ProtoReflect.Descriptor instead.
 func (*ArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{164}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *ArchiveResponse) GetAnswer() []byte {
@@ -12834,7 +12908,7 @@ type SurveyRequest struct {
 
 func (x *SurveyRequest) Reset() {
 	*x = SurveyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12846,7 +12920,7 @@ func (x *SurveyRequest) String() string {
 func (*SurveyRequest) ProtoMessage() {}
 
 func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[165]
+	mi := &file_weir_v1_weir_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12859,7 +12933,7 @@ func (x *SurveyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyRequest.ProtoReflect.Descriptor instead.
 func (*SurveyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{165}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *SurveyRequest) GetHello() *PeerHello {
@@ -12885,7 +12959,7 @@ type SurveyResponse struct {
 
 func (x *SurveyResponse) Reset() {
 	*x = SurveyResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12897,7 +12971,7 @@ func (x *SurveyResponse) String() string {
 func (*SurveyResponse) ProtoMessage() {}
 
 func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[166]
+	mi := &file_weir_v1_weir_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12910,7 +12984,7 @@ func (x *SurveyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SurveyResponse.ProtoReflect.Descriptor instead.
 func (*SurveyResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{166}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *SurveyResponse) GetAnswer() []byte {
@@ -12949,7 +13023,7 @@ type ForwardedSession struct {
 
 func (x *ForwardedSession) Reset() {
 	*x = ForwardedSession{}
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12961,7 +13035,7 @@ func (x *ForwardedSession) String() string {
 func (*ForwardedSession) ProtoMessage() {}
 
 func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[167]
+	mi := &file_weir_v1_weir_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12974,7 +13048,7 @@ func (x *ForwardedSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardedSession.ProtoReflect.Descriptor instead.
 func (*ForwardedSession) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{167}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ForwardedSession) GetHello() *PeerHello {
@@ -13072,7 +13146,7 @@ type PassReplyRequest struct {
 
 func (x *PassReplyRequest) Reset() {
 	*x = PassReplyRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13084,7 +13158,7 @@ func (x *PassReplyRequest) String() string {
 func (*PassReplyRequest) ProtoMessage() {}
 
 func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[168]
+	mi := &file_weir_v1_weir_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13097,7 +13171,7 @@ func (x *PassReplyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassReplyRequest.ProtoReflect.Descriptor instead.
 func (*PassReplyRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{168}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *PassReplyRequest) GetHello() *PeerHello {
@@ -13130,7 +13204,7 @@ type CommittedRequest struct {
 
 func (x *CommittedRequest) Reset() {
 	*x = CommittedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13142,7 +13216,7 @@ func (x *CommittedRequest) String() string {
 func (*CommittedRequest) ProtoMessage() {}
 
 func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[169]
+	mi := &file_weir_v1_weir_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13155,7 +13229,7 @@ func (x *CommittedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedRequest.ProtoReflect.Descriptor instead.
 func (*CommittedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{169}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *CommittedRequest) GetHello() *PeerHello {
@@ -13174,7 +13248,7 @@ type CommittedResponse struct {
 
 func (x *CommittedResponse) Reset() {
 	*x = CommittedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13186,7 +13260,7 @@ func (x *CommittedResponse) String() string {
 func (*CommittedResponse) ProtoMessage() {}
 
 func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[170]
+	mi := &file_weir_v1_weir_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13199,7 +13273,7 @@ func (x *CommittedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedResponse.ProtoReflect.Descriptor instead.
 func (*CommittedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{170}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *CommittedResponse) GetGroups() []*CommittedGroup {
@@ -13221,7 +13295,7 @@ type CommittedGroup struct {
 
 func (x *CommittedGroup) Reset() {
 	*x = CommittedGroup{}
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13233,7 +13307,7 @@ func (x *CommittedGroup) String() string {
 func (*CommittedGroup) ProtoMessage() {}
 
 func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[171]
+	mi := &file_weir_v1_weir_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13246,7 +13320,7 @@ func (x *CommittedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommittedGroup.ProtoReflect.Descriptor instead.
 func (*CommittedGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{171}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *CommittedGroup) GetGroup() uint64 {
@@ -13273,7 +13347,7 @@ type ReportDemandRequest struct {
 
 func (x *ReportDemandRequest) Reset() {
 	*x = ReportDemandRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13285,7 +13359,7 @@ func (x *ReportDemandRequest) String() string {
 func (*ReportDemandRequest) ProtoMessage() {}
 
 func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[172]
+	mi := &file_weir_v1_weir_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13298,7 +13372,7 @@ func (x *ReportDemandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandRequest.ProtoReflect.Descriptor instead.
 func (*ReportDemandRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{172}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *ReportDemandRequest) GetHello() *PeerHello {
@@ -13328,7 +13402,7 @@ type QuotaDemand struct {
 
 func (x *QuotaDemand) Reset() {
 	*x = QuotaDemand{}
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13340,7 +13414,7 @@ func (x *QuotaDemand) String() string {
 func (*QuotaDemand) ProtoMessage() {}
 
 func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[173]
+	mi := &file_weir_v1_weir_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13353,7 +13427,7 @@ func (x *QuotaDemand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaDemand.ProtoReflect.Descriptor instead.
 func (*QuotaDemand) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{173}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *QuotaDemand) GetQuota() uint64 {
@@ -13378,7 +13452,7 @@ type ReportDemandResponse struct {
 
 func (x *ReportDemandResponse) Reset() {
 	*x = ReportDemandResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13390,7 +13464,7 @@ func (x *ReportDemandResponse) String() string {
 func (*ReportDemandResponse) ProtoMessage() {}
 
 func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[174]
+	mi := &file_weir_v1_weir_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13403,7 +13477,7 @@ func (x *ReportDemandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportDemandResponse.ProtoReflect.Descriptor instead.
 func (*ReportDemandResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{174}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
 }
 
 type PositionedRequest struct {
@@ -13417,7 +13491,7 @@ type PositionedRequest struct {
 
 func (x *PositionedRequest) Reset() {
 	*x = PositionedRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13429,7 +13503,7 @@ func (x *PositionedRequest) String() string {
 func (*PositionedRequest) ProtoMessage() {}
 
 func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[175]
+	mi := &file_weir_v1_weir_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13442,7 +13516,7 @@ func (x *PositionedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedRequest.ProtoReflect.Descriptor instead.
 func (*PositionedRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{175}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *PositionedRequest) GetHello() *PeerHello {
@@ -13469,7 +13543,7 @@ type PositionedResponse struct {
 
 func (x *PositionedResponse) Reset() {
 	*x = PositionedResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13481,7 +13555,7 @@ func (x *PositionedResponse) String() string {
 func (*PositionedResponse) ProtoMessage() {}
 
 func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[176]
+	mi := &file_weir_v1_weir_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13494,7 +13568,7 @@ func (x *PositionedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PositionedResponse.ProtoReflect.Descriptor instead.
 func (*PositionedResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{176}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *PositionedResponse) GetGroups() []uint64 {
@@ -13515,7 +13589,7 @@ type AwaitVersionRequest struct {
 
 func (x *AwaitVersionRequest) Reset() {
 	*x = AwaitVersionRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13527,7 +13601,7 @@ func (x *AwaitVersionRequest) String() string {
 func (*AwaitVersionRequest) ProtoMessage() {}
 
 func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[177]
+	mi := &file_weir_v1_weir_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13540,7 +13614,7 @@ func (x *AwaitVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionRequest.ProtoReflect.Descriptor instead.
 func (*AwaitVersionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{177}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *AwaitVersionRequest) GetHello() *PeerHello {
@@ -13568,7 +13642,7 @@ type AwaitVersionResponse struct {
 
 func (x *AwaitVersionResponse) Reset() {
 	*x = AwaitVersionResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13580,7 +13654,7 @@ func (x *AwaitVersionResponse) String() string {
 func (*AwaitVersionResponse) ProtoMessage() {}
 
 func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[178]
+	mi := &file_weir_v1_weir_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13593,7 +13667,7 @@ func (x *AwaitVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitVersionResponse.ProtoReflect.Descriptor instead.
 func (*AwaitVersionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{178}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *AwaitVersionResponse) GetVersion() uint64 {
@@ -13614,7 +13688,7 @@ type GroupPositionsRequest struct {
 
 func (x *GroupPositionsRequest) Reset() {
 	*x = GroupPositionsRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13626,7 +13700,7 @@ func (x *GroupPositionsRequest) String() string {
 func (*GroupPositionsRequest) ProtoMessage() {}
 
 func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[179]
+	mi := &file_weir_v1_weir_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13639,7 +13713,7 @@ func (x *GroupPositionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsRequest.ProtoReflect.Descriptor instead.
 func (*GroupPositionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{179}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *GroupPositionsRequest) GetHello() *PeerHello {
@@ -13665,7 +13739,7 @@ type GroupPositionsResponse struct {
 
 func (x *GroupPositionsResponse) Reset() {
 	*x = GroupPositionsResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13677,7 +13751,7 @@ func (x *GroupPositionsResponse) String() string {
 func (*GroupPositionsResponse) ProtoMessage() {}
 
 func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[180]
+	mi := &file_weir_v1_weir_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13690,7 +13764,7 @@ func (x *GroupPositionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositionsResponse.ProtoReflect.Descriptor instead.
 func (*GroupPositionsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{180}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *GroupPositionsResponse) GetGroups() []*GroupPositions {
@@ -13714,7 +13788,7 @@ type GroupPositions struct {
 
 func (x *GroupPositions) Reset() {
 	*x = GroupPositions{}
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13726,7 +13800,7 @@ func (x *GroupPositions) String() string {
 func (*GroupPositions) ProtoMessage() {}
 
 func (x *GroupPositions) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[181]
+	mi := &file_weir_v1_weir_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13739,7 +13813,7 @@ func (x *GroupPositions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupPositions.ProtoReflect.Descriptor instead.
 func (*GroupPositions) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{181}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *GroupPositions) GetName() string {
@@ -13774,7 +13848,7 @@ type TransactRequest struct {
 
 func (x *TransactRequest) Reset() {
 	*x = TransactRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13786,7 +13860,7 @@ func (x *TransactRequest) String() string {
 func (*TransactRequest) ProtoMessage() {}
 
 func (x *TransactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[182]
+	mi := &file_weir_v1_weir_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13799,7 +13873,7 @@ func (x *TransactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
 func (*TransactRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{182}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *TransactRequest) GetHello() *PeerHello {
@@ -13826,7 +13900,7 @@ type TransactResponse struct {
 
 func (x *TransactResponse) Reset() {
 	*x = TransactResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13838,7 +13912,7 @@ func (x *TransactResponse) String() string {
 func (*TransactResponse) ProtoMessage() {}
 
 func (x *TransactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[183]
+	mi := &file_weir_v1_weir_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13851,7 +13925,7 @@ func (x *TransactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
 func (*TransactResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{183}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *TransactResponse) GetAnswer() []byte {
@@ -13876,7 +13950,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13888,7 +13962,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[184]
+	mi := &file_weir_v1_weir_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13901,7 +13975,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{184}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *ForwardRequest) GetHello() *PeerHello {
@@ -13948,7 +14022,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13960,7 +14034,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[185]
+	mi := &file_weir_v1_weir_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13973,7 +14047,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{185}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *ForwardResponse) GetBaseOffset() uint64 {
@@ -13993,7 +14067,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14005,7 +14079,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[186]
+	mi := &file_weir_v1_weir_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14018,7 +14092,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{186}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *HelloRequest) GetName() string {
@@ -14052,13 +14126,15 @@ type HelloResponse struct {
 	Version string `protobuf:"bytes,7,opt,name=version,proto3" json:"version,omitempty"`
 	// Highest feature level that the program supports.
 	FeatureLevelMax uint32 `protobuf:"varint,8,opt,name=feature_level_max,json=featureLevelMax,proto3" json:"feature_level_max,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// See `PeerHello.history`. Empty while the broker starts.
+	History       []uint64 `protobuf:"varint,9,rep,packed,name=history,proto3" json:"history,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HelloResponse) Reset() {
 	*x = HelloResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14070,7 +14146,7 @@ func (x *HelloResponse) String() string {
 func (*HelloResponse) ProtoMessage() {}
 
 func (x *HelloResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[187]
+	mi := &file_weir_v1_weir_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14083,7 +14159,7 @@ func (x *HelloResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloResponse.ProtoReflect.Descriptor instead.
 func (*HelloResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{187}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *HelloResponse) GetName() string {
@@ -14142,6 +14218,13 @@ func (x *HelloResponse) GetFeatureLevelMax() uint32 {
 	return 0
 }
 
+func (x *HelloResponse) GetHistory() []uint64 {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
 type PeerMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	BrokerId      uint64                 `protobuf:"varint,1,opt,name=broker_id,json=brokerId,proto3" json:"broker_id,omitempty"`
@@ -14152,7 +14235,7 @@ type PeerMember struct {
 
 func (x *PeerMember) Reset() {
 	*x = PeerMember{}
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14164,7 +14247,7 @@ func (x *PeerMember) String() string {
 func (*PeerMember) ProtoMessage() {}
 
 func (x *PeerMember) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[188]
+	mi := &file_weir_v1_weir_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14177,7 +14260,7 @@ func (x *PeerMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerMember.ProtoReflect.Descriptor instead.
 func (*PeerMember) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{188}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *PeerMember) GetBrokerId() uint64 {
@@ -14205,7 +14288,7 @@ type FormRequest struct {
 
 func (x *FormRequest) Reset() {
 	*x = FormRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14217,7 +14300,7 @@ func (x *FormRequest) String() string {
 func (*FormRequest) ProtoMessage() {}
 
 func (x *FormRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[189]
+	mi := &file_weir_v1_weir_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14230,7 +14313,7 @@ func (x *FormRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormRequest.ProtoReflect.Descriptor instead.
 func (*FormRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{189}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *FormRequest) GetClusterId() string {
@@ -14255,7 +14338,7 @@ type FormResponse struct {
 
 func (x *FormResponse) Reset() {
 	*x = FormResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14267,7 +14350,7 @@ func (x *FormResponse) String() string {
 func (*FormResponse) ProtoMessage() {}
 
 func (x *FormResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[190]
+	mi := &file_weir_v1_weir_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14280,7 +14363,7 @@ func (x *FormResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormResponse.ProtoReflect.Descriptor instead.
 func (*FormResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{190}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
 }
 
 type JoinRequest struct {
@@ -14307,7 +14390,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14319,7 +14402,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[191]
+	mi := &file_weir_v1_weir_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14332,7 +14415,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{191}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *JoinRequest) GetName() string {
@@ -14415,7 +14498,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14427,7 +14510,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[192]
+	mi := &file_weir_v1_weir_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14440,7 +14523,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{192}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -14468,7 +14551,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14480,7 +14563,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[193]
+	mi := &file_weir_v1_weir_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14493,7 +14576,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{193}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *ProposeRequest) GetCommand() []byte {
@@ -14522,7 +14605,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14534,7 +14617,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[194]
+	mi := &file_weir_v1_weir_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14547,7 +14630,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{194}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *ProposeResponse) GetNumber() uint64 {
@@ -14615,7 +14698,7 @@ type PeerFrame struct {
 
 func (x *PeerFrame) Reset() {
 	*x = PeerFrame{}
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14627,7 +14710,7 @@ func (x *PeerFrame) String() string {
 func (*PeerFrame) ProtoMessage() {}
 
 func (x *PeerFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[195]
+	mi := &file_weir_v1_weir_proto_msgTypes[196]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14640,7 +14723,7 @@ func (x *PeerFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerFrame.ProtoReflect.Descriptor instead.
 func (*PeerFrame) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{195}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
 }
 
 func (x *PeerFrame) GetHello() *PeerHello {
@@ -14808,7 +14891,7 @@ type PacedPulse struct {
 
 func (x *PacedPulse) Reset() {
 	*x = PacedPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14820,7 +14903,7 @@ func (x *PacedPulse) String() string {
 func (*PacedPulse) ProtoMessage() {}
 
 func (x *PacedPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[196]
+	mi := &file_weir_v1_weir_proto_msgTypes[197]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14833,7 +14916,7 @@ func (x *PacedPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PacedPulse.ProtoReflect.Descriptor instead.
 func (*PacedPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{196}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
 }
 
 func (x *PacedPulse) GetPulse() *BrokerPulse {
@@ -14883,7 +14966,7 @@ type CleanedReplica struct {
 
 func (x *CleanedReplica) Reset() {
 	*x = CleanedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14895,7 +14978,7 @@ func (x *CleanedReplica) String() string {
 func (*CleanedReplica) ProtoMessage() {}
 
 func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[197]
+	mi := &file_weir_v1_weir_proto_msgTypes[198]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14908,7 +14991,7 @@ func (x *CleanedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanedReplica.ProtoReflect.Descriptor instead.
 func (*CleanedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{197}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
 }
 
 func (x *CleanedReplica) GetGroup() uint64 {
@@ -14951,7 +15034,7 @@ type BrokerPulse struct {
 
 func (x *BrokerPulse) Reset() {
 	*x = BrokerPulse{}
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14963,7 +15046,7 @@ func (x *BrokerPulse) String() string {
 func (*BrokerPulse) ProtoMessage() {}
 
 func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[198]
+	mi := &file_weir_v1_weir_proto_msgTypes[199]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14976,7 +15059,7 @@ func (x *BrokerPulse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokerPulse.ProtoReflect.Descriptor instead.
 func (*BrokerPulse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{198}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
 }
 
 func (x *BrokerPulse) GetIncarnation() uint64 {
@@ -15028,7 +15111,7 @@ type IncarnationQuery struct {
 
 func (x *IncarnationQuery) Reset() {
 	*x = IncarnationQuery{}
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15040,7 +15123,7 @@ func (x *IncarnationQuery) String() string {
 func (*IncarnationQuery) ProtoMessage() {}
 
 func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[199]
+	mi := &file_weir_v1_weir_proto_msgTypes[200]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15053,7 +15136,7 @@ func (x *IncarnationQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationQuery.ProtoReflect.Descriptor instead.
 func (*IncarnationQuery) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{199}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
 }
 
 func (x *IncarnationQuery) GetIncarnation() uint64 {
@@ -15096,7 +15179,7 @@ type IncarnationAnswer struct {
 
 func (x *IncarnationAnswer) Reset() {
 	*x = IncarnationAnswer{}
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15108,7 +15191,7 @@ func (x *IncarnationAnswer) String() string {
 func (*IncarnationAnswer) ProtoMessage() {}
 
 func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[200]
+	mi := &file_weir_v1_weir_proto_msgTypes[201]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15121,7 +15204,7 @@ func (x *IncarnationAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IncarnationAnswer.ProtoReflect.Descriptor instead.
 func (*IncarnationAnswer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{200}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
 }
 
 func (x *IncarnationAnswer) GetNonce() uint64 {
@@ -15202,7 +15285,7 @@ type Asleep struct {
 
 func (x *Asleep) Reset() {
 	*x = Asleep{}
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15214,7 +15297,7 @@ func (x *Asleep) String() string {
 func (*Asleep) ProtoMessage() {}
 
 func (x *Asleep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[201]
+	mi := &file_weir_v1_weir_proto_msgTypes[202]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15227,7 +15310,7 @@ func (x *Asleep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Asleep.ProtoReflect.Descriptor instead.
 func (*Asleep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{201}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
 }
 
 func (x *Asleep) GetGroup() uint64 {
@@ -15260,14 +15343,17 @@ type PeerHello struct {
 	// of the earlier one.
 	ToBrokerId uint64 `protobuf:"varint,3,opt,name=to_broker_id,json=toBrokerId,proto3" json:"to_broker_id,omitempty"`
 	// Incarnation of the sender's data; 0 until the sender is active.
-	Incarnation   uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// One number for each loss of data that the sender's cluster has accepted, the oldest first. Only
+	// streams name it.
+	History       []uint64 `protobuf:"varint,5,rep,packed,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerHello) Reset() {
 	*x = PeerHello{}
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15279,7 +15365,7 @@ func (x *PeerHello) String() string {
 func (*PeerHello) ProtoMessage() {}
 
 func (x *PeerHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[202]
+	mi := &file_weir_v1_weir_proto_msgTypes[203]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15292,7 +15378,7 @@ func (x *PeerHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerHello.ProtoReflect.Descriptor instead.
 func (*PeerHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{202}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{203}
 }
 
 func (x *PeerHello) GetClusterId() string {
@@ -15323,6 +15409,13 @@ func (x *PeerHello) GetIncarnation() uint64 {
 	return 0
 }
 
+func (x *PeerHello) GetHistory() []uint64 {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
 // Announces the leader of a Raft group.
 type LeaderAnnouncement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -15340,7 +15433,7 @@ type LeaderAnnouncement struct {
 
 func (x *LeaderAnnouncement) Reset() {
 	*x = LeaderAnnouncement{}
-	mi := &file_weir_v1_weir_proto_msgTypes[203]
+	mi := &file_weir_v1_weir_proto_msgTypes[204]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15352,7 +15445,7 @@ func (x *LeaderAnnouncement) String() string {
 func (*LeaderAnnouncement) ProtoMessage() {}
 
 func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[203]
+	mi := &file_weir_v1_weir_proto_msgTypes[204]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15365,7 +15458,7 @@ func (x *LeaderAnnouncement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderAnnouncement.ProtoReflect.Descriptor instead.
 func (*LeaderAnnouncement) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{203}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{204}
 }
 
 func (x *LeaderAnnouncement) GetGroup() uint64 {
@@ -15413,7 +15506,7 @@ type LeaderList struct {
 
 func (x *LeaderList) Reset() {
 	*x = LeaderList{}
-	mi := &file_weir_v1_weir_proto_msgTypes[204]
+	mi := &file_weir_v1_weir_proto_msgTypes[205]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15425,7 +15518,7 @@ func (x *LeaderList) String() string {
 func (*LeaderList) ProtoMessage() {}
 
 func (x *LeaderList) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[204]
+	mi := &file_weir_v1_weir_proto_msgTypes[205]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15438,7 +15531,7 @@ func (x *LeaderList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderList.ProtoReflect.Descriptor instead.
 func (*LeaderList) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{204}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{205}
 }
 
 func (x *LeaderList) GetLeaders() []*LeaderAnnouncement {
@@ -15461,7 +15554,7 @@ type DamagedReplica struct {
 
 func (x *DamagedReplica) Reset() {
 	*x = DamagedReplica{}
-	mi := &file_weir_v1_weir_proto_msgTypes[205]
+	mi := &file_weir_v1_weir_proto_msgTypes[206]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15473,7 +15566,7 @@ func (x *DamagedReplica) String() string {
 func (*DamagedReplica) ProtoMessage() {}
 
 func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[205]
+	mi := &file_weir_v1_weir_proto_msgTypes[206]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15486,7 +15579,7 @@ func (x *DamagedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamagedReplica.ProtoReflect.Descriptor instead.
 func (*DamagedReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{205}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{206}
 }
 
 func (x *DamagedReplica) GetGroup() uint64 {
@@ -15529,7 +15622,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_weir_v1_weir_proto_msgTypes[206]
+	mi := &file_weir_v1_weir_proto_msgTypes[207]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15541,7 +15634,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[206]
+	mi := &file_weir_v1_weir_proto_msgTypes[207]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15554,7 +15647,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{206}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{207}
 }
 
 func (x *RaftMessage) GetGroup() uint64 {
@@ -15682,7 +15775,7 @@ type RaftEntry struct {
 
 func (x *RaftEntry) Reset() {
 	*x = RaftEntry{}
-	mi := &file_weir_v1_weir_proto_msgTypes[207]
+	mi := &file_weir_v1_weir_proto_msgTypes[208]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15694,7 +15787,7 @@ func (x *RaftEntry) String() string {
 func (*RaftEntry) ProtoMessage() {}
 
 func (x *RaftEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[207]
+	mi := &file_weir_v1_weir_proto_msgTypes[208]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15707,7 +15800,7 @@ func (x *RaftEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftEntry.ProtoReflect.Descriptor instead.
 func (*RaftEntry) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{207}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{208}
 }
 
 func (x *RaftEntry) GetKind() uint32 {
@@ -15753,7 +15846,7 @@ type PeerDone struct {
 
 func (x *PeerDone) Reset() {
 	*x = PeerDone{}
-	mi := &file_weir_v1_weir_proto_msgTypes[208]
+	mi := &file_weir_v1_weir_proto_msgTypes[209]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15765,7 +15858,7 @@ func (x *PeerDone) String() string {
 func (*PeerDone) ProtoMessage() {}
 
 func (x *PeerDone) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_weir_proto_msgTypes[208]
+	mi := &file_weir_v1_weir_proto_msgTypes[209]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15778,7 +15871,7 @@ func (x *PeerDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerDone.ProtoReflect.Descriptor instead.
 func (*PeerDone) Descriptor() ([]byte, []int) {
-	return file_weir_v1_weir_proto_rawDescGZIP(), []int{208}
+	return file_weir_v1_weir_proto_rawDescGZIP(), []int{209}
 }
 
 var File_weir_v1_weir_proto protoreflect.FileDescriptor
@@ -16335,7 +16428,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12%\n" +
-	"\x0eonly_unhealthy\x18\x03 \x01(\bR\ronlyUnhealthy\"\x9f\x02\n" +
+	"\x0eonly_unhealthy\x18\x03 \x01(\bR\ronlyUnhealthy\"\xf9\x02\n" +
 	"\x10DescribeResponse\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x04R\x06broker\x128\n" +
 	"\n" +
@@ -16344,8 +16437,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x0fnext_page_token\x18\x03 \x01(\tR\rnextPageToken\x12*\n" +
 	"\x0ehealthy_digest\x18\x04 \x01(\x06H\x00R\rhealthyDigest\x88\x01\x01\x12!\n" +
 	"\freload_error\x18\x05 \x01(\tR\vreloadError\x12/\n" +
-	"\x13diverged_partitions\x18\x06 \x01(\rR\x12divergedPartitionsB\x11\n" +
-	"\x0f_healthy_digest\"\xff\x04\n" +
+	"\x13diverged_partitions\x18\x06 \x01(\rR\x12divergedPartitions\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\a \x01(\tR\tclusterId\x129\n" +
+	"\rstray_brokers\x18\b \x03(\v2\x14.weir.v1.StrayBrokerR\fstrayBrokersB\x11\n" +
+	"\x0f_healthy_digest\"@\n" +
+	"\vStrayBroker\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\"\xff\x04\n" +
 	"\x0fPartitionStatus\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -16941,7 +17041,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\fHelloRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x02 \x01(\tR\tclusterId\"\xa0\x02\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\"\xba\x02\n" +
 	"\rHelloResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -16951,7 +17051,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\amembers\x18\x05 \x03(\v2\x13.weir.v1.PeerMemberR\amembers\x122\n" +
 	"\x15caller_is_replaceable\x18\x06 \x01(\bR\x13callerIsReplaceable\x12\x18\n" +
 	"\aversion\x18\a \x01(\tR\aversion\x12*\n" +
-	"\x11feature_level_max\x18\b \x01(\rR\x0ffeatureLevelMax\"L\n" +
+	"\x11feature_level_max\x18\b \x01(\rR\x0ffeatureLevelMax\x12\x18\n" +
+	"\ahistory\x18\t \x03(\x04R\ahistory\"L\n" +
 	"\n" +
 	"PeerMember\x12\x1b\n" +
 	"\tbroker_id\x18\x01 \x01(\x04R\bbrokerId\x12!\n" +
@@ -17050,14 +17151,15 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06Asleep\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index\"\x8b\x01\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\"\xa5\x01\n" +
 	"\tPeerHello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1b\n" +
 	"\tbroker_id\x18\x02 \x01(\x04R\bbrokerId\x12 \n" +
 	"\fto_broker_id\x18\x03 \x01(\x04R\n" +
 	"toBrokerId\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\"\xb6\x01\n" +
+	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x18\n" +
+	"\ahistory\x18\x05 \x03(\x04R\ahistory\"\xb6\x01\n" +
 	"\x12LeaderAnnouncement\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\x04R\x05group\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12(\n" +
@@ -17259,7 +17361,7 @@ func file_weir_v1_weir_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_weir_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 213)
+var file_weir_v1_weir_proto_msgTypes = make([]protoimpl.MessageInfo, 214)
 var file_weir_v1_weir_proto_goTypes = []any{
 	(MessageState)(0),                      // 0: weir.v1.MessageState
 	(ArchiveState)(0),                      // 1: weir.v1.ArchiveState
@@ -17356,131 +17458,132 @@ var file_weir_v1_weir_proto_goTypes = []any{
 	(*SeekResponse)(nil),                   // 92: weir.v1.SeekResponse
 	(*DescribeRequest)(nil),                // 93: weir.v1.DescribeRequest
 	(*DescribeResponse)(nil),               // 94: weir.v1.DescribeResponse
-	(*PartitionStatus)(nil),                // 95: weir.v1.PartitionStatus
-	(*ReplicaStatus)(nil),                  // 96: weir.v1.ReplicaStatus
-	(*SubscriptionStatus)(nil),             // 97: weir.v1.SubscriptionStatus
-	(*GetMetadataRequest)(nil),             // 98: weir.v1.GetMetadataRequest
-	(*GetMetadataResponse)(nil),            // 99: weir.v1.GetMetadataResponse
-	(*ArchiveStatus)(nil),                  // 100: weir.v1.ArchiveStatus
-	(*ArchiveRecovery)(nil),                // 101: weir.v1.ArchiveRecovery
-	(*ArchivePoint)(nil),                   // 102: weir.v1.ArchivePoint
-	(*Broker)(nil),                         // 103: weir.v1.Broker
-	(*Topic)(nil),                          // 104: weir.v1.Topic
-	(*Partition)(nil),                      // 105: weir.v1.Partition
-	(*TopicSpec)(nil),                      // 106: weir.v1.TopicSpec
-	(*Cleanup)(nil),                        // 107: weir.v1.Cleanup
-	(*Subscription)(nil),                   // 108: weir.v1.Subscription
-	(*PolicyEffect)(nil),                   // 109: weir.v1.PolicyEffect
-	(*Queue)(nil),                          // 110: weir.v1.Queue
-	(*EarlierLifetime)(nil),                // 111: weir.v1.EarlierLifetime
-	(*DeadLetterExchange)(nil),             // 112: weir.v1.DeadLetterExchange
-	(*SubscriptionSpec)(nil),               // 113: weir.v1.SubscriptionSpec
-	(*QueueSettings)(nil),                  // 114: weir.v1.QueueSettings
-	(*BacklogQuota)(nil),                   // 115: weir.v1.BacklogQuota
-	(*Push)(nil),                           // 116: weir.v1.Push
-	(*PushHeader)(nil),                     // 117: weir.v1.PushHeader
-	(*Group)(nil),                          // 118: weir.v1.Group
-	(*GroupTopic)(nil),                     // 119: weir.v1.GroupTopic
-	(*GroupOffset)(nil),                    // 120: weir.v1.GroupOffset
-	(*GroupMember)(nil),                    // 121: weir.v1.GroupMember
-	(*GroupAssignment)(nil),                // 122: weir.v1.GroupAssignment
-	(*ListGroupsRequest)(nil),              // 123: weir.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),             // 124: weir.v1.ListGroupsResponse
-	(*DescribeGroupRequest)(nil),           // 125: weir.v1.DescribeGroupRequest
-	(*DescribeGroupResponse)(nil),          // 126: weir.v1.DescribeGroupResponse
-	(*ResetGroupRequest)(nil),              // 127: weir.v1.ResetGroupRequest
-	(*ResetGroupResponse)(nil),             // 128: weir.v1.ResetGroupResponse
-	(*DeleteGroupRequest)(nil),             // 129: weir.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),            // 130: weir.v1.DeleteGroupResponse
-	(*InboxRequest)(nil),                   // 131: weir.v1.InboxRequest
-	(*InboxMessage)(nil),                   // 132: weir.v1.InboxMessage
-	(*ReplyRequest)(nil),                   // 133: weir.v1.ReplyRequest
-	(*ReplyResponse)(nil),                  // 134: weir.v1.ReplyResponse
-	(*ApplyTopicRequest)(nil),              // 135: weir.v1.ApplyTopicRequest
-	(*ApplySubscriptionRequest)(nil),       // 136: weir.v1.ApplySubscriptionRequest
-	(*ChangeTopicRequest)(nil),             // 137: weir.v1.ChangeTopicRequest
-	(*ChangeSubscriptionRequest)(nil),      // 138: weir.v1.ChangeSubscriptionRequest
-	(*SnapshotRequest)(nil),                // 139: weir.v1.SnapshotRequest
-	(*OpenRedriveRequest)(nil),             // 140: weir.v1.OpenRedriveRequest
-	(*OpenRedriveResponse)(nil),            // 141: weir.v1.OpenRedriveResponse
-	(*DeleteRequest)(nil),                  // 142: weir.v1.DeleteRequest
-	(*AddBrokerRequest)(nil),               // 143: weir.v1.AddBrokerRequest
-	(*AddBrokerResponse)(nil),              // 144: weir.v1.AddBrokerResponse
-	(*DrainBrokerRequest)(nil),             // 145: weir.v1.DrainBrokerRequest
-	(*SetBrokerRackRequest)(nil),           // 146: weir.v1.SetBrokerRackRequest
-	(*FinalizeUpgradeRequest)(nil),         // 147: weir.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),        // 148: weir.v1.FinalizeUpgradeResponse
-	(*SetLogLevelRequest)(nil),             // 149: weir.v1.SetLogLevelRequest
-	(*ApplyResponse)(nil),                  // 150: weir.v1.ApplyResponse
-	(*ExchangeSpec)(nil),                   // 151: weir.v1.ExchangeSpec
-	(*Exchange)(nil),                       // 152: weir.v1.Exchange
-	(*Binding)(nil),                        // 153: weir.v1.Binding
-	(*ApplyExchangeRequest)(nil),           // 154: weir.v1.ApplyExchangeRequest
-	(*GetExchangeRequest)(nil),             // 155: weir.v1.GetExchangeRequest
-	(*ListExchangesRequest)(nil),           // 156: weir.v1.ListExchangesRequest
-	(*ListExchangesResponse)(nil),          // 157: weir.v1.ListExchangesResponse
-	(*ListBindingsRequest)(nil),            // 158: weir.v1.ListBindingsRequest
-	(*ListBindingsResponse)(nil),           // 159: weir.v1.ListBindingsResponse
-	(*BindingStatus)(nil),                  // 160: weir.v1.BindingStatus
-	(*DeclareDefinitionsRequest)(nil),      // 161: weir.v1.DeclareDefinitionsRequest
-	(*ExchangeDefinition)(nil),             // 162: weir.v1.ExchangeDefinition
-	(*QueueDefinition)(nil),                // 163: weir.v1.QueueDefinition
-	(*QueuePolicy)(nil),                    // 164: weir.v1.QueuePolicy
-	(*QueuePolicySpec)(nil),                // 165: weir.v1.QueuePolicySpec
-	(*ApplyQueuePolicyRequest)(nil),        // 166: weir.v1.ApplyQueuePolicyRequest
-	(*GetQueuePolicyRequest)(nil),          // 167: weir.v1.GetQueuePolicyRequest
-	(*ListQueuePoliciesRequest)(nil),       // 168: weir.v1.ListQueuePoliciesRequest
-	(*ListQueuePoliciesResponse)(nil),      // 169: weir.v1.ListQueuePoliciesResponse
-	(*ArchiveRequest)(nil),                 // 170: weir.v1.ArchiveRequest
-	(*ArchiveResponse)(nil),                // 171: weir.v1.ArchiveResponse
-	(*SurveyRequest)(nil),                  // 172: weir.v1.SurveyRequest
-	(*SurveyResponse)(nil),                 // 173: weir.v1.SurveyResponse
-	(*ForwardedSession)(nil),               // 174: weir.v1.ForwardedSession
-	(*PassReplyRequest)(nil),               // 175: weir.v1.PassReplyRequest
-	(*CommittedRequest)(nil),               // 176: weir.v1.CommittedRequest
-	(*CommittedResponse)(nil),              // 177: weir.v1.CommittedResponse
-	(*CommittedGroup)(nil),                 // 178: weir.v1.CommittedGroup
-	(*ReportDemandRequest)(nil),            // 179: weir.v1.ReportDemandRequest
-	(*QuotaDemand)(nil),                    // 180: weir.v1.QuotaDemand
-	(*ReportDemandResponse)(nil),           // 181: weir.v1.ReportDemandResponse
-	(*PositionedRequest)(nil),              // 182: weir.v1.PositionedRequest
-	(*PositionedResponse)(nil),             // 183: weir.v1.PositionedResponse
-	(*AwaitVersionRequest)(nil),            // 184: weir.v1.AwaitVersionRequest
-	(*AwaitVersionResponse)(nil),           // 185: weir.v1.AwaitVersionResponse
-	(*GroupPositionsRequest)(nil),          // 186: weir.v1.GroupPositionsRequest
-	(*GroupPositionsResponse)(nil),         // 187: weir.v1.GroupPositionsResponse
-	(*GroupPositions)(nil),                 // 188: weir.v1.GroupPositions
-	(*TransactRequest)(nil),                // 189: weir.v1.TransactRequest
-	(*TransactResponse)(nil),               // 190: weir.v1.TransactResponse
-	(*ForwardRequest)(nil),                 // 191: weir.v1.ForwardRequest
-	(*ForwardResponse)(nil),                // 192: weir.v1.ForwardResponse
-	(*HelloRequest)(nil),                   // 193: weir.v1.HelloRequest
-	(*HelloResponse)(nil),                  // 194: weir.v1.HelloResponse
-	(*PeerMember)(nil),                     // 195: weir.v1.PeerMember
-	(*FormRequest)(nil),                    // 196: weir.v1.FormRequest
-	(*FormResponse)(nil),                   // 197: weir.v1.FormResponse
-	(*JoinRequest)(nil),                    // 198: weir.v1.JoinRequest
-	(*JoinResponse)(nil),                   // 199: weir.v1.JoinResponse
-	(*ProposeRequest)(nil),                 // 200: weir.v1.ProposeRequest
-	(*ProposeResponse)(nil),                // 201: weir.v1.ProposeResponse
-	(*PeerFrame)(nil),                      // 202: weir.v1.PeerFrame
-	(*PacedPulse)(nil),                     // 203: weir.v1.PacedPulse
-	(*CleanedReplica)(nil),                 // 204: weir.v1.CleanedReplica
-	(*BrokerPulse)(nil),                    // 205: weir.v1.BrokerPulse
-	(*IncarnationQuery)(nil),               // 206: weir.v1.IncarnationQuery
-	(*IncarnationAnswer)(nil),              // 207: weir.v1.IncarnationAnswer
-	(*Asleep)(nil),                         // 208: weir.v1.Asleep
-	(*PeerHello)(nil),                      // 209: weir.v1.PeerHello
-	(*LeaderAnnouncement)(nil),             // 210: weir.v1.LeaderAnnouncement
-	(*LeaderList)(nil),                     // 211: weir.v1.LeaderList
-	(*DamagedReplica)(nil),                 // 212: weir.v1.DamagedReplica
-	(*RaftMessage)(nil),                    // 213: weir.v1.RaftMessage
-	(*RaftEntry)(nil),                      // 214: weir.v1.RaftEntry
-	(*PeerDone)(nil),                       // 215: weir.v1.PeerDone
-	nil,                                    // 216: weir.v1.Queue.ArgumentsEntry
-	nil,                                    // 217: weir.v1.QueueDefinition.ArgumentsEntry
-	nil,                                    // 218: weir.v1.QueuePolicySpec.DefinitionEntry
-	nil,                                    // 219: weir.v1.GroupPositions.OffsetsEntry
+	(*StrayBroker)(nil),                    // 95: weir.v1.StrayBroker
+	(*PartitionStatus)(nil),                // 96: weir.v1.PartitionStatus
+	(*ReplicaStatus)(nil),                  // 97: weir.v1.ReplicaStatus
+	(*SubscriptionStatus)(nil),             // 98: weir.v1.SubscriptionStatus
+	(*GetMetadataRequest)(nil),             // 99: weir.v1.GetMetadataRequest
+	(*GetMetadataResponse)(nil),            // 100: weir.v1.GetMetadataResponse
+	(*ArchiveStatus)(nil),                  // 101: weir.v1.ArchiveStatus
+	(*ArchiveRecovery)(nil),                // 102: weir.v1.ArchiveRecovery
+	(*ArchivePoint)(nil),                   // 103: weir.v1.ArchivePoint
+	(*Broker)(nil),                         // 104: weir.v1.Broker
+	(*Topic)(nil),                          // 105: weir.v1.Topic
+	(*Partition)(nil),                      // 106: weir.v1.Partition
+	(*TopicSpec)(nil),                      // 107: weir.v1.TopicSpec
+	(*Cleanup)(nil),                        // 108: weir.v1.Cleanup
+	(*Subscription)(nil),                   // 109: weir.v1.Subscription
+	(*PolicyEffect)(nil),                   // 110: weir.v1.PolicyEffect
+	(*Queue)(nil),                          // 111: weir.v1.Queue
+	(*EarlierLifetime)(nil),                // 112: weir.v1.EarlierLifetime
+	(*DeadLetterExchange)(nil),             // 113: weir.v1.DeadLetterExchange
+	(*SubscriptionSpec)(nil),               // 114: weir.v1.SubscriptionSpec
+	(*QueueSettings)(nil),                  // 115: weir.v1.QueueSettings
+	(*BacklogQuota)(nil),                   // 116: weir.v1.BacklogQuota
+	(*Push)(nil),                           // 117: weir.v1.Push
+	(*PushHeader)(nil),                     // 118: weir.v1.PushHeader
+	(*Group)(nil),                          // 119: weir.v1.Group
+	(*GroupTopic)(nil),                     // 120: weir.v1.GroupTopic
+	(*GroupOffset)(nil),                    // 121: weir.v1.GroupOffset
+	(*GroupMember)(nil),                    // 122: weir.v1.GroupMember
+	(*GroupAssignment)(nil),                // 123: weir.v1.GroupAssignment
+	(*ListGroupsRequest)(nil),              // 124: weir.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),             // 125: weir.v1.ListGroupsResponse
+	(*DescribeGroupRequest)(nil),           // 126: weir.v1.DescribeGroupRequest
+	(*DescribeGroupResponse)(nil),          // 127: weir.v1.DescribeGroupResponse
+	(*ResetGroupRequest)(nil),              // 128: weir.v1.ResetGroupRequest
+	(*ResetGroupResponse)(nil),             // 129: weir.v1.ResetGroupResponse
+	(*DeleteGroupRequest)(nil),             // 130: weir.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),            // 131: weir.v1.DeleteGroupResponse
+	(*InboxRequest)(nil),                   // 132: weir.v1.InboxRequest
+	(*InboxMessage)(nil),                   // 133: weir.v1.InboxMessage
+	(*ReplyRequest)(nil),                   // 134: weir.v1.ReplyRequest
+	(*ReplyResponse)(nil),                  // 135: weir.v1.ReplyResponse
+	(*ApplyTopicRequest)(nil),              // 136: weir.v1.ApplyTopicRequest
+	(*ApplySubscriptionRequest)(nil),       // 137: weir.v1.ApplySubscriptionRequest
+	(*ChangeTopicRequest)(nil),             // 138: weir.v1.ChangeTopicRequest
+	(*ChangeSubscriptionRequest)(nil),      // 139: weir.v1.ChangeSubscriptionRequest
+	(*SnapshotRequest)(nil),                // 140: weir.v1.SnapshotRequest
+	(*OpenRedriveRequest)(nil),             // 141: weir.v1.OpenRedriveRequest
+	(*OpenRedriveResponse)(nil),            // 142: weir.v1.OpenRedriveResponse
+	(*DeleteRequest)(nil),                  // 143: weir.v1.DeleteRequest
+	(*AddBrokerRequest)(nil),               // 144: weir.v1.AddBrokerRequest
+	(*AddBrokerResponse)(nil),              // 145: weir.v1.AddBrokerResponse
+	(*DrainBrokerRequest)(nil),             // 146: weir.v1.DrainBrokerRequest
+	(*SetBrokerRackRequest)(nil),           // 147: weir.v1.SetBrokerRackRequest
+	(*FinalizeUpgradeRequest)(nil),         // 148: weir.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),        // 149: weir.v1.FinalizeUpgradeResponse
+	(*SetLogLevelRequest)(nil),             // 150: weir.v1.SetLogLevelRequest
+	(*ApplyResponse)(nil),                  // 151: weir.v1.ApplyResponse
+	(*ExchangeSpec)(nil),                   // 152: weir.v1.ExchangeSpec
+	(*Exchange)(nil),                       // 153: weir.v1.Exchange
+	(*Binding)(nil),                        // 154: weir.v1.Binding
+	(*ApplyExchangeRequest)(nil),           // 155: weir.v1.ApplyExchangeRequest
+	(*GetExchangeRequest)(nil),             // 156: weir.v1.GetExchangeRequest
+	(*ListExchangesRequest)(nil),           // 157: weir.v1.ListExchangesRequest
+	(*ListExchangesResponse)(nil),          // 158: weir.v1.ListExchangesResponse
+	(*ListBindingsRequest)(nil),            // 159: weir.v1.ListBindingsRequest
+	(*ListBindingsResponse)(nil),           // 160: weir.v1.ListBindingsResponse
+	(*BindingStatus)(nil),                  // 161: weir.v1.BindingStatus
+	(*DeclareDefinitionsRequest)(nil),      // 162: weir.v1.DeclareDefinitionsRequest
+	(*ExchangeDefinition)(nil),             // 163: weir.v1.ExchangeDefinition
+	(*QueueDefinition)(nil),                // 164: weir.v1.QueueDefinition
+	(*QueuePolicy)(nil),                    // 165: weir.v1.QueuePolicy
+	(*QueuePolicySpec)(nil),                // 166: weir.v1.QueuePolicySpec
+	(*ApplyQueuePolicyRequest)(nil),        // 167: weir.v1.ApplyQueuePolicyRequest
+	(*GetQueuePolicyRequest)(nil),          // 168: weir.v1.GetQueuePolicyRequest
+	(*ListQueuePoliciesRequest)(nil),       // 169: weir.v1.ListQueuePoliciesRequest
+	(*ListQueuePoliciesResponse)(nil),      // 170: weir.v1.ListQueuePoliciesResponse
+	(*ArchiveRequest)(nil),                 // 171: weir.v1.ArchiveRequest
+	(*ArchiveResponse)(nil),                // 172: weir.v1.ArchiveResponse
+	(*SurveyRequest)(nil),                  // 173: weir.v1.SurveyRequest
+	(*SurveyResponse)(nil),                 // 174: weir.v1.SurveyResponse
+	(*ForwardedSession)(nil),               // 175: weir.v1.ForwardedSession
+	(*PassReplyRequest)(nil),               // 176: weir.v1.PassReplyRequest
+	(*CommittedRequest)(nil),               // 177: weir.v1.CommittedRequest
+	(*CommittedResponse)(nil),              // 178: weir.v1.CommittedResponse
+	(*CommittedGroup)(nil),                 // 179: weir.v1.CommittedGroup
+	(*ReportDemandRequest)(nil),            // 180: weir.v1.ReportDemandRequest
+	(*QuotaDemand)(nil),                    // 181: weir.v1.QuotaDemand
+	(*ReportDemandResponse)(nil),           // 182: weir.v1.ReportDemandResponse
+	(*PositionedRequest)(nil),              // 183: weir.v1.PositionedRequest
+	(*PositionedResponse)(nil),             // 184: weir.v1.PositionedResponse
+	(*AwaitVersionRequest)(nil),            // 185: weir.v1.AwaitVersionRequest
+	(*AwaitVersionResponse)(nil),           // 186: weir.v1.AwaitVersionResponse
+	(*GroupPositionsRequest)(nil),          // 187: weir.v1.GroupPositionsRequest
+	(*GroupPositionsResponse)(nil),         // 188: weir.v1.GroupPositionsResponse
+	(*GroupPositions)(nil),                 // 189: weir.v1.GroupPositions
+	(*TransactRequest)(nil),                // 190: weir.v1.TransactRequest
+	(*TransactResponse)(nil),               // 191: weir.v1.TransactResponse
+	(*ForwardRequest)(nil),                 // 192: weir.v1.ForwardRequest
+	(*ForwardResponse)(nil),                // 193: weir.v1.ForwardResponse
+	(*HelloRequest)(nil),                   // 194: weir.v1.HelloRequest
+	(*HelloResponse)(nil),                  // 195: weir.v1.HelloResponse
+	(*PeerMember)(nil),                     // 196: weir.v1.PeerMember
+	(*FormRequest)(nil),                    // 197: weir.v1.FormRequest
+	(*FormResponse)(nil),                   // 198: weir.v1.FormResponse
+	(*JoinRequest)(nil),                    // 199: weir.v1.JoinRequest
+	(*JoinResponse)(nil),                   // 200: weir.v1.JoinResponse
+	(*ProposeRequest)(nil),                 // 201: weir.v1.ProposeRequest
+	(*ProposeResponse)(nil),                // 202: weir.v1.ProposeResponse
+	(*PeerFrame)(nil),                      // 203: weir.v1.PeerFrame
+	(*PacedPulse)(nil),                     // 204: weir.v1.PacedPulse
+	(*CleanedReplica)(nil),                 // 205: weir.v1.CleanedReplica
+	(*BrokerPulse)(nil),                    // 206: weir.v1.BrokerPulse
+	(*IncarnationQuery)(nil),               // 207: weir.v1.IncarnationQuery
+	(*IncarnationAnswer)(nil),              // 208: weir.v1.IncarnationAnswer
+	(*Asleep)(nil),                         // 209: weir.v1.Asleep
+	(*PeerHello)(nil),                      // 210: weir.v1.PeerHello
+	(*LeaderAnnouncement)(nil),             // 211: weir.v1.LeaderAnnouncement
+	(*LeaderList)(nil),                     // 212: weir.v1.LeaderList
+	(*DamagedReplica)(nil),                 // 213: weir.v1.DamagedReplica
+	(*RaftMessage)(nil),                    // 214: weir.v1.RaftMessage
+	(*RaftEntry)(nil),                      // 215: weir.v1.RaftEntry
+	(*PeerDone)(nil),                       // 216: weir.v1.PeerDone
+	nil,                                    // 217: weir.v1.Queue.ArgumentsEntry
+	nil,                                    // 218: weir.v1.QueueDefinition.ArgumentsEntry
+	nil,                                    // 219: weir.v1.QueuePolicySpec.DefinitionEntry
+	nil,                                    // 220: weir.v1.GroupPositions.OffsetsEntry
 }
 var file_weir_v1_weir_proto_depIdxs = []int32{
 	8,   // 0: weir.v1.Message.headers:type_name -> weir.v1.Header
@@ -17539,273 +17642,274 @@ var file_weir_v1_weir_proto_depIdxs = []int32{
 	85,  // 53: weir.v1.PullResponse.answer:type_name -> weir.v1.PullAnswer
 	82,  // 54: weir.v1.PullAnswer.pending:type_name -> weir.v1.OffsetRange
 	82,  // 55: weir.v1.PassedOver.offsets:type_name -> weir.v1.OffsetRange
-	95,  // 56: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
-	96,  // 57: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
-	97,  // 58: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
-	103, // 59: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
-	104, // 60: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
-	108, // 61: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
-	105, // 62: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
-	100, // 63: weir.v1.GetMetadataResponse.archive:type_name -> weir.v1.ArchiveStatus
-	1,   // 64: weir.v1.ArchiveStatus.state:type_name -> weir.v1.ArchiveState
-	102, // 65: weir.v1.ArchiveStatus.newest:type_name -> weir.v1.ArchivePoint
-	102, // 66: weir.v1.ArchiveStatus.newest_exact:type_name -> weir.v1.ArchivePoint
-	2,   // 67: weir.v1.ArchiveStatus.role:type_name -> weir.v1.ArchiveRole
-	101, // 68: weir.v1.ArchiveStatus.recovery:type_name -> weir.v1.ArchiveRecovery
-	102, // 69: weir.v1.ArchiveRecovery.point:type_name -> weir.v1.ArchivePoint
-	106, // 70: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
-	105, // 71: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
-	107, // 72: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
-	3,   // 73: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
-	113, // 74: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
-	110, // 75: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
-	109, // 76: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
-	113, // 77: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
-	110, // 78: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
-	216, // 79: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
-	112, // 80: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	111, // 81: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
-	4,   // 82: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
-	116, // 83: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
-	115, // 84: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
-	114, // 85: weir.v1.SubscriptionSpec.queue:type_name -> weir.v1.QueueSettings
-	112, // 86: weir.v1.QueueSettings.dead_letters:type_name -> weir.v1.DeadLetterExchange
-	117, // 87: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
-	119, // 88: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
-	120, // 89: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
-	122, // 90: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
-	118, // 91: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
-	118, // 92: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
-	121, // 93: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
-	119, // 94: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
-	7,   // 95: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
-	7,   // 96: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
-	106, // 97: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	113, // 98: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	106, // 99: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
-	106, // 100: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
-	113, // 101: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
-	113, // 102: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
-	5,   // 103: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
-	151, // 104: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
-	8,   // 105: weir.v1.Binding.arguments:type_name -> weir.v1.Header
-	151, // 106: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
-	153, // 107: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
-	152, // 108: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
-	153, // 109: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
-	160, // 110: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
-	153, // 111: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
-	162, // 112: weir.v1.DeclareDefinitionsRequest.exchanges:type_name -> weir.v1.ExchangeDefinition
-	163, // 113: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
-	153, // 114: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
-	151, // 115: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
-	217, // 116: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
-	165, // 117: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
-	218, // 118: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
-	164, // 119: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
-	164, // 120: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
-	164, // 121: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
-	209, // 122: weir.v1.ArchiveRequest.hello:type_name -> weir.v1.PeerHello
-	209, // 123: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
-	209, // 124: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
-	209, // 125: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
-	7,   // 126: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
-	209, // 127: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
-	178, // 128: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
-	209, // 129: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
-	180, // 130: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
-	209, // 131: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
-	209, // 132: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
-	209, // 133: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
-	188, // 134: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
-	219, // 135: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
-	209, // 136: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
-	209, // 137: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
-	195, // 138: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
-	209, // 139: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
-	209, // 140: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
-	209, // 141: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
-	213, // 142: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
-	210, // 143: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
-	6,   // 144: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
-	208, // 145: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
-	205, // 146: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
-	206, // 147: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
-	207, // 148: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
-	212, // 149: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
-	204, // 150: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
-	211, // 151: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
-	203, // 152: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
-	205, // 153: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
-	210, // 154: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
-	214, // 155: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
-	9,   // 156: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
-	23,  // 157: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
-	11,  // 158: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
-	19,  // 159: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
-	21,  // 160: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
-	26,  // 161: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
-	34,  // 162: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
-	34,  // 163: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
-	28,  // 164: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
-	37,  // 165: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
-	39,  // 166: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
-	30,  // 167: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
-	32,  // 168: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
-	77,  // 169: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
-	51,  // 170: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
-	54,  // 171: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
-	57,  // 172: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
-	58,  // 173: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
-	59,  // 174: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
-	62,  // 175: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
-	66,  // 176: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
-	63,  // 177: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
-	68,  // 178: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
-	70,  // 179: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
-	91,  // 180: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
-	89,  // 181: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
-	41,  // 182: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
-	44,  // 183: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
-	46,  // 184: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
-	44,  // 185: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
-	48,  // 186: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
-	98,  // 187: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
-	93,  // 188: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
-	123, // 189: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
-	125, // 190: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
-	127, // 191: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
-	129, // 192: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
-	131, // 193: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
-	133, // 194: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
-	135, // 195: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
-	137, // 196: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
-	142, // 197: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
-	136, // 198: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
-	138, // 199: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
-	142, // 200: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
-	139, // 201: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
-	139, // 202: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
-	140, // 203: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
-	143, // 204: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
-	145, // 205: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
-	146, // 206: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
-	147, // 207: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
-	149, // 208: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
-	154, // 209: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
-	142, // 210: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
-	153, // 211: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
-	153, // 212: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
-	155, // 213: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
-	156, // 214: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
-	158, // 215: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
-	161, // 216: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
-	166, // 217: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
-	142, // 218: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
-	167, // 219: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
-	168, // 220: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
-	193, // 221: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
-	196, // 222: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
-	196, // 223: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
-	198, // 224: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
-	200, // 225: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
-	202, // 226: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
-	191, // 227: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
-	175, // 228: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
-	176, // 229: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
-	182, // 230: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
-	186, // 231: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
-	179, // 232: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
-	189, // 233: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
-	184, // 234: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
-	172, // 235: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
-	170, // 236: weir.v1.Peer.Archive:input_type -> weir.v1.ArchiveRequest
-	17,  // 237: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
-	24,  // 238: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
-	14,  // 239: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
-	20,  // 240: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
-	22,  // 241: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
-	27,  // 242: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
-	35,  // 243: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
-	35,  // 244: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
-	29,  // 245: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
-	38,  // 246: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
-	40,  // 247: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
-	31,  // 248: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
-	33,  // 249: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
-	83,  // 250: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
-	52,  // 251: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
-	55,  // 252: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
-	60,  // 253: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
-	60,  // 254: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
-	60,  // 255: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
-	65,  // 256: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
-	67,  // 257: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
-	64,  // 258: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	69,  // 259: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
-	73,  // 260: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
-	92,  // 261: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
-	90,  // 262: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
-	42,  // 263: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
-	45,  // 264: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
-	47,  // 265: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
-	64,  // 266: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
-	49,  // 267: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
-	99,  // 268: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
-	94,  // 269: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
-	124, // 270: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
-	126, // 271: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
-	128, // 272: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
-	130, // 273: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
-	132, // 274: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
-	134, // 275: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
-	150, // 276: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
-	150, // 277: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
-	150, // 278: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
-	150, // 279: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
-	150, // 280: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
-	150, // 281: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
-	150, // 282: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
-	150, // 283: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
-	141, // 284: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
-	144, // 285: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
-	150, // 286: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
-	150, // 287: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
-	148, // 288: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
-	150, // 289: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
-	150, // 290: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
-	150, // 291: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
-	150, // 292: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
-	150, // 293: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
-	152, // 294: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
-	157, // 295: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
-	159, // 296: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
-	150, // 297: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
-	150, // 298: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
-	150, // 299: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
-	164, // 300: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
-	169, // 301: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
-	194, // 302: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
-	197, // 303: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
-	197, // 304: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
-	199, // 305: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
-	201, // 306: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
-	215, // 307: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
-	192, // 308: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
-	134, // 309: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
-	177, // 310: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
-	183, // 311: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
-	187, // 312: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
-	181, // 313: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
-	190, // 314: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
-	185, // 315: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
-	173, // 316: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
-	171, // 317: weir.v1.Peer.Archive:output_type -> weir.v1.ArchiveResponse
-	237, // [237:318] is the sub-list for method output_type
-	156, // [156:237] is the sub-list for method input_type
-	156, // [156:156] is the sub-list for extension type_name
-	156, // [156:156] is the sub-list for extension extendee
-	0,   // [0:156] is the sub-list for field type_name
+	96,  // 56: weir.v1.DescribeResponse.partitions:type_name -> weir.v1.PartitionStatus
+	95,  // 57: weir.v1.DescribeResponse.stray_brokers:type_name -> weir.v1.StrayBroker
+	97,  // 58: weir.v1.PartitionStatus.replicas:type_name -> weir.v1.ReplicaStatus
+	98,  // 59: weir.v1.PartitionStatus.subscriptions:type_name -> weir.v1.SubscriptionStatus
+	104, // 60: weir.v1.GetMetadataResponse.brokers:type_name -> weir.v1.Broker
+	105, // 61: weir.v1.GetMetadataResponse.topics:type_name -> weir.v1.Topic
+	109, // 62: weir.v1.GetMetadataResponse.subscriptions:type_name -> weir.v1.Subscription
+	106, // 63: weir.v1.GetMetadataResponse.metadata_group:type_name -> weir.v1.Partition
+	101, // 64: weir.v1.GetMetadataResponse.archive:type_name -> weir.v1.ArchiveStatus
+	1,   // 65: weir.v1.ArchiveStatus.state:type_name -> weir.v1.ArchiveState
+	103, // 66: weir.v1.ArchiveStatus.newest:type_name -> weir.v1.ArchivePoint
+	103, // 67: weir.v1.ArchiveStatus.newest_exact:type_name -> weir.v1.ArchivePoint
+	2,   // 68: weir.v1.ArchiveStatus.role:type_name -> weir.v1.ArchiveRole
+	102, // 69: weir.v1.ArchiveStatus.recovery:type_name -> weir.v1.ArchiveRecovery
+	103, // 70: weir.v1.ArchiveRecovery.point:type_name -> weir.v1.ArchivePoint
+	107, // 71: weir.v1.Topic.spec:type_name -> weir.v1.TopicSpec
+	106, // 72: weir.v1.Topic.partitions:type_name -> weir.v1.Partition
+	108, // 73: weir.v1.TopicSpec.cleanup:type_name -> weir.v1.Cleanup
+	3,   // 74: weir.v1.Cleanup.policy:type_name -> weir.v1.CleanupPolicy
+	114, // 75: weir.v1.Subscription.spec:type_name -> weir.v1.SubscriptionSpec
+	111, // 76: weir.v1.Subscription.queue:type_name -> weir.v1.Queue
+	110, // 77: weir.v1.Subscription.policy:type_name -> weir.v1.PolicyEffect
+	114, // 78: weir.v1.PolicyEffect.spec:type_name -> weir.v1.SubscriptionSpec
+	111, // 79: weir.v1.PolicyEffect.queue:type_name -> weir.v1.Queue
+	217, // 80: weir.v1.Queue.arguments:type_name -> weir.v1.Queue.ArgumentsEntry
+	113, // 81: weir.v1.Queue.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	112, // 82: weir.v1.Queue.earlier_lifetimes:type_name -> weir.v1.EarlierLifetime
+	4,   // 83: weir.v1.SubscriptionSpec.mode:type_name -> weir.v1.SubscriptionMode
+	117, // 84: weir.v1.SubscriptionSpec.push:type_name -> weir.v1.Push
+	116, // 85: weir.v1.SubscriptionSpec.backlog_quota:type_name -> weir.v1.BacklogQuota
+	115, // 86: weir.v1.SubscriptionSpec.queue:type_name -> weir.v1.QueueSettings
+	113, // 87: weir.v1.QueueSettings.dead_letters:type_name -> weir.v1.DeadLetterExchange
+	118, // 88: weir.v1.Push.headers:type_name -> weir.v1.PushHeader
+	120, // 89: weir.v1.Group.topics:type_name -> weir.v1.GroupTopic
+	121, // 90: weir.v1.GroupTopic.offsets:type_name -> weir.v1.GroupOffset
+	123, // 91: weir.v1.GroupMember.assignment:type_name -> weir.v1.GroupAssignment
+	119, // 92: weir.v1.ListGroupsResponse.groups:type_name -> weir.v1.Group
+	119, // 93: weir.v1.DescribeGroupResponse.group:type_name -> weir.v1.Group
+	122, // 94: weir.v1.DescribeGroupResponse.members:type_name -> weir.v1.GroupMember
+	120, // 95: weir.v1.ResetGroupRequest.topics:type_name -> weir.v1.GroupTopic
+	7,   // 96: weir.v1.InboxMessage.message:type_name -> weir.v1.Message
+	7,   // 97: weir.v1.ReplyRequest.message:type_name -> weir.v1.Message
+	107, // 98: weir.v1.ApplyTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	114, // 99: weir.v1.ApplySubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	107, // 100: weir.v1.ChangeTopicRequest.spec:type_name -> weir.v1.TopicSpec
+	107, // 101: weir.v1.ChangeTopicRequest.expected_spec:type_name -> weir.v1.TopicSpec
+	114, // 102: weir.v1.ChangeSubscriptionRequest.spec:type_name -> weir.v1.SubscriptionSpec
+	114, // 103: weir.v1.ChangeSubscriptionRequest.expected_spec:type_name -> weir.v1.SubscriptionSpec
+	5,   // 104: weir.v1.ExchangeSpec.type:type_name -> weir.v1.ExchangeType
+	152, // 105: weir.v1.Exchange.spec:type_name -> weir.v1.ExchangeSpec
+	8,   // 106: weir.v1.Binding.arguments:type_name -> weir.v1.Header
+	152, // 107: weir.v1.ApplyExchangeRequest.spec:type_name -> weir.v1.ExchangeSpec
+	154, // 108: weir.v1.ApplyExchangeRequest.bindings:type_name -> weir.v1.Binding
+	153, // 109: weir.v1.ListExchangesResponse.exchanges:type_name -> weir.v1.Exchange
+	154, // 110: weir.v1.ListBindingsRequest.after:type_name -> weir.v1.Binding
+	161, // 111: weir.v1.ListBindingsResponse.bindings:type_name -> weir.v1.BindingStatus
+	154, // 112: weir.v1.BindingStatus.binding:type_name -> weir.v1.Binding
+	163, // 113: weir.v1.DeclareDefinitionsRequest.exchanges:type_name -> weir.v1.ExchangeDefinition
+	164, // 114: weir.v1.DeclareDefinitionsRequest.queues:type_name -> weir.v1.QueueDefinition
+	154, // 115: weir.v1.DeclareDefinitionsRequest.bindings:type_name -> weir.v1.Binding
+	152, // 116: weir.v1.ExchangeDefinition.spec:type_name -> weir.v1.ExchangeSpec
+	218, // 117: weir.v1.QueueDefinition.arguments:type_name -> weir.v1.QueueDefinition.ArgumentsEntry
+	166, // 118: weir.v1.QueuePolicy.spec:type_name -> weir.v1.QueuePolicySpec
+	219, // 119: weir.v1.QueuePolicySpec.definition:type_name -> weir.v1.QueuePolicySpec.DefinitionEntry
+	165, // 120: weir.v1.ApplyQueuePolicyRequest.policy:type_name -> weir.v1.QueuePolicy
+	165, // 121: weir.v1.ApplyQueuePolicyRequest.preceding:type_name -> weir.v1.QueuePolicy
+	165, // 122: weir.v1.ListQueuePoliciesResponse.policies:type_name -> weir.v1.QueuePolicy
+	210, // 123: weir.v1.ArchiveRequest.hello:type_name -> weir.v1.PeerHello
+	210, // 124: weir.v1.SurveyRequest.hello:type_name -> weir.v1.PeerHello
+	210, // 125: weir.v1.ForwardedSession.hello:type_name -> weir.v1.PeerHello
+	210, // 126: weir.v1.PassReplyRequest.hello:type_name -> weir.v1.PeerHello
+	7,   // 127: weir.v1.PassReplyRequest.message:type_name -> weir.v1.Message
+	210, // 128: weir.v1.CommittedRequest.hello:type_name -> weir.v1.PeerHello
+	179, // 129: weir.v1.CommittedResponse.groups:type_name -> weir.v1.CommittedGroup
+	210, // 130: weir.v1.ReportDemandRequest.hello:type_name -> weir.v1.PeerHello
+	181, // 131: weir.v1.ReportDemandRequest.demands:type_name -> weir.v1.QuotaDemand
+	210, // 132: weir.v1.PositionedRequest.hello:type_name -> weir.v1.PeerHello
+	210, // 133: weir.v1.AwaitVersionRequest.hello:type_name -> weir.v1.PeerHello
+	210, // 134: weir.v1.GroupPositionsRequest.hello:type_name -> weir.v1.PeerHello
+	189, // 135: weir.v1.GroupPositionsResponse.groups:type_name -> weir.v1.GroupPositions
+	220, // 136: weir.v1.GroupPositions.offsets:type_name -> weir.v1.GroupPositions.OffsetsEntry
+	210, // 137: weir.v1.TransactRequest.hello:type_name -> weir.v1.PeerHello
+	210, // 138: weir.v1.ForwardRequest.hello:type_name -> weir.v1.PeerHello
+	196, // 139: weir.v1.HelloResponse.members:type_name -> weir.v1.PeerMember
+	210, // 140: weir.v1.JoinRequest.passed_on:type_name -> weir.v1.PeerHello
+	210, // 141: weir.v1.ProposeRequest.hello:type_name -> weir.v1.PeerHello
+	210, // 142: weir.v1.PeerFrame.hello:type_name -> weir.v1.PeerHello
+	214, // 143: weir.v1.PeerFrame.raft:type_name -> weir.v1.RaftMessage
+	211, // 144: weir.v1.PeerFrame.leaders:type_name -> weir.v1.LeaderAnnouncement
+	6,   // 145: weir.v1.PeerFrame.disk:type_name -> weir.v1.DiskState
+	209, // 146: weir.v1.PeerFrame.asleep:type_name -> weir.v1.Asleep
+	206, // 147: weir.v1.PeerFrame.pulse:type_name -> weir.v1.BrokerPulse
+	207, // 148: weir.v1.PeerFrame.incarnation_query:type_name -> weir.v1.IncarnationQuery
+	208, // 149: weir.v1.PeerFrame.incarnation_answer:type_name -> weir.v1.IncarnationAnswer
+	213, // 150: weir.v1.PeerFrame.damaged:type_name -> weir.v1.DamagedReplica
+	205, // 151: weir.v1.PeerFrame.cleaned:type_name -> weir.v1.CleanedReplica
+	212, // 152: weir.v1.PeerFrame.leader_list:type_name -> weir.v1.LeaderList
+	204, // 153: weir.v1.PeerFrame.paced_pulse:type_name -> weir.v1.PacedPulse
+	206, // 154: weir.v1.PacedPulse.pulse:type_name -> weir.v1.BrokerPulse
+	211, // 155: weir.v1.LeaderList.leaders:type_name -> weir.v1.LeaderAnnouncement
+	215, // 156: weir.v1.RaftMessage.entries:type_name -> weir.v1.RaftEntry
+	9,   // 157: weir.v1.Publisher.Publish:input_type -> weir.v1.PublishRequest
+	23,  // 158: weir.v1.Publisher.PublishStream:input_type -> weir.v1.PublishBatch
+	11,  // 159: weir.v1.Publisher.PublishMessages:input_type -> weir.v1.PublishMessagesRequest
+	19,  // 160: weir.v1.Publisher.PublishToExchange:input_type -> weir.v1.PublishToExchangeRequest
+	21,  // 161: weir.v1.Publisher.CancelScheduled:input_type -> weir.v1.CancelScheduledRequest
+	26,  // 162: weir.v1.Publisher.AllocateProducerIds:input_type -> weir.v1.AllocateProducerIdsRequest
+	34,  // 163: weir.v1.Log.Fetch:input_type -> weir.v1.FetchRequest
+	34,  // 164: weir.v1.Log.FetchStream:input_type -> weir.v1.FetchRequest
+	28,  // 165: weir.v1.Log.Read:input_type -> weir.v1.ReadRequest
+	37,  // 166: weir.v1.Log.ListOffsets:input_type -> weir.v1.ListOffsetsRequest
+	39,  // 167: weir.v1.Log.GetLatest:input_type -> weir.v1.GetLatestRequest
+	30,  // 168: weir.v1.Log.ListPending:input_type -> weir.v1.ListPendingRequest
+	32,  // 169: weir.v1.Log.DeleteRecords:input_type -> weir.v1.DeleteRecordsRequest
+	77,  // 170: weir.v1.Subscriber.StreamingPull:input_type -> weir.v1.PullRequest
+	51,  // 171: weir.v1.Subscriber.Pull:input_type -> weir.v1.PullMessagesRequest
+	54,  // 172: weir.v1.Subscriber.Receive:input_type -> weir.v1.ReceiveRequest
+	57,  // 173: weir.v1.Subscriber.AcknowledgeIds:input_type -> weir.v1.AcknowledgeIdsRequest
+	58,  // 174: weir.v1.Subscriber.NackIds:input_type -> weir.v1.NackIdsRequest
+	59,  // 175: weir.v1.Subscriber.ExtendIds:input_type -> weir.v1.ExtendIdsRequest
+	62,  // 176: weir.v1.Subscriber.Acknowledge:input_type -> weir.v1.AcknowledgeRequest
+	66,  // 177: weir.v1.Subscriber.Nack:input_type -> weir.v1.NackRequest
+	63,  // 178: weir.v1.Subscriber.AcknowledgeWithPublish:input_type -> weir.v1.AcknowledgeWithPublishRequest
+	68,  // 179: weir.v1.Subscriber.ExtendDeadline:input_type -> weir.v1.ExtendDeadlineRequest
+	70,  // 180: weir.v1.Subscriber.Settle:input_type -> weir.v1.SettleRequest
+	91,  // 181: weir.v1.Subscriber.Seek:input_type -> weir.v1.SeekRequest
+	89,  // 182: weir.v1.Subscriber.GetPosition:input_type -> weir.v1.GetPositionRequest
+	41,  // 183: weir.v1.Subscriber.ListConsumers:input_type -> weir.v1.ListConsumersRequest
+	44,  // 184: weir.v1.Subscriber.DescribeMessage:input_type -> weir.v1.MessageRequest
+	46,  // 185: weir.v1.Subscriber.Skip:input_type -> weir.v1.SkipRequest
+	44,  // 186: weir.v1.Subscriber.Redrive:input_type -> weir.v1.MessageRequest
+	48,  // 187: weir.v1.Connections.ListConnections:input_type -> weir.v1.ListConnectionsRequest
+	99,  // 188: weir.v1.Metadata.Get:input_type -> weir.v1.GetMetadataRequest
+	93,  // 189: weir.v1.Metadata.Describe:input_type -> weir.v1.DescribeRequest
+	124, // 190: weir.v1.Groups.ListGroups:input_type -> weir.v1.ListGroupsRequest
+	126, // 191: weir.v1.Groups.DescribeGroup:input_type -> weir.v1.DescribeGroupRequest
+	128, // 192: weir.v1.Groups.ResetGroup:input_type -> weir.v1.ResetGroupRequest
+	130, // 193: weir.v1.Groups.DeleteGroup:input_type -> weir.v1.DeleteGroupRequest
+	132, // 194: weir.v1.Requester.Inbox:input_type -> weir.v1.InboxRequest
+	134, // 195: weir.v1.Requester.Reply:input_type -> weir.v1.ReplyRequest
+	136, // 196: weir.v1.Admin.ApplyTopic:input_type -> weir.v1.ApplyTopicRequest
+	138, // 197: weir.v1.Admin.ChangeTopic:input_type -> weir.v1.ChangeTopicRequest
+	143, // 198: weir.v1.Admin.DeleteTopic:input_type -> weir.v1.DeleteRequest
+	137, // 199: weir.v1.Admin.ApplySubscription:input_type -> weir.v1.ApplySubscriptionRequest
+	139, // 200: weir.v1.Admin.ChangeSubscription:input_type -> weir.v1.ChangeSubscriptionRequest
+	143, // 201: weir.v1.Admin.DeleteSubscription:input_type -> weir.v1.DeleteRequest
+	140, // 202: weir.v1.Admin.TakeSnapshot:input_type -> weir.v1.SnapshotRequest
+	140, // 203: weir.v1.Admin.DeleteSnapshot:input_type -> weir.v1.SnapshotRequest
+	141, // 204: weir.v1.Admin.OpenRedrive:input_type -> weir.v1.OpenRedriveRequest
+	144, // 205: weir.v1.Admin.AddBroker:input_type -> weir.v1.AddBrokerRequest
+	146, // 206: weir.v1.Admin.DrainBroker:input_type -> weir.v1.DrainBrokerRequest
+	147, // 207: weir.v1.Admin.SetBrokerRack:input_type -> weir.v1.SetBrokerRackRequest
+	148, // 208: weir.v1.Admin.FinalizeUpgrade:input_type -> weir.v1.FinalizeUpgradeRequest
+	150, // 209: weir.v1.Admin.SetLogLevel:input_type -> weir.v1.SetLogLevelRequest
+	155, // 210: weir.v1.Exchanges.ApplyExchange:input_type -> weir.v1.ApplyExchangeRequest
+	143, // 211: weir.v1.Exchanges.DeleteExchange:input_type -> weir.v1.DeleteRequest
+	154, // 212: weir.v1.Exchanges.Bind:input_type -> weir.v1.Binding
+	154, // 213: weir.v1.Exchanges.Unbind:input_type -> weir.v1.Binding
+	156, // 214: weir.v1.Exchanges.GetExchange:input_type -> weir.v1.GetExchangeRequest
+	157, // 215: weir.v1.Exchanges.ListExchanges:input_type -> weir.v1.ListExchangesRequest
+	159, // 216: weir.v1.Exchanges.ListBindings:input_type -> weir.v1.ListBindingsRequest
+	162, // 217: weir.v1.Queues.DeclareDefinitions:input_type -> weir.v1.DeclareDefinitionsRequest
+	167, // 218: weir.v1.Queues.ApplyQueuePolicy:input_type -> weir.v1.ApplyQueuePolicyRequest
+	143, // 219: weir.v1.Queues.DeleteQueuePolicy:input_type -> weir.v1.DeleteRequest
+	168, // 220: weir.v1.Queues.GetQueuePolicy:input_type -> weir.v1.GetQueuePolicyRequest
+	169, // 221: weir.v1.Queues.ListQueuePolicies:input_type -> weir.v1.ListQueuePoliciesRequest
+	194, // 222: weir.v1.Peer.Hello:input_type -> weir.v1.HelloRequest
+	197, // 223: weir.v1.Peer.Prepare:input_type -> weir.v1.FormRequest
+	197, // 224: weir.v1.Peer.Activate:input_type -> weir.v1.FormRequest
+	199, // 225: weir.v1.Peer.Join:input_type -> weir.v1.JoinRequest
+	201, // 226: weir.v1.Peer.Propose:input_type -> weir.v1.ProposeRequest
+	203, // 227: weir.v1.Peer.Exchange:input_type -> weir.v1.PeerFrame
+	192, // 228: weir.v1.Peer.Forward:input_type -> weir.v1.ForwardRequest
+	176, // 229: weir.v1.Peer.PassReply:input_type -> weir.v1.PassReplyRequest
+	177, // 230: weir.v1.Peer.Committed:input_type -> weir.v1.CommittedRequest
+	183, // 231: weir.v1.Peer.Positioned:input_type -> weir.v1.PositionedRequest
+	187, // 232: weir.v1.Peer.GroupPositions:input_type -> weir.v1.GroupPositionsRequest
+	180, // 233: weir.v1.Peer.ReportDemand:input_type -> weir.v1.ReportDemandRequest
+	190, // 234: weir.v1.Peer.Transact:input_type -> weir.v1.TransactRequest
+	185, // 235: weir.v1.Peer.AwaitVersion:input_type -> weir.v1.AwaitVersionRequest
+	173, // 236: weir.v1.Peer.Survey:input_type -> weir.v1.SurveyRequest
+	171, // 237: weir.v1.Peer.Archive:input_type -> weir.v1.ArchiveRequest
+	17,  // 238: weir.v1.Publisher.Publish:output_type -> weir.v1.PublishResponse
+	24,  // 239: weir.v1.Publisher.PublishStream:output_type -> weir.v1.PublishAck
+	14,  // 240: weir.v1.Publisher.PublishMessages:output_type -> weir.v1.PublishMessagesResponse
+	20,  // 241: weir.v1.Publisher.PublishToExchange:output_type -> weir.v1.PublishToExchangeResponse
+	22,  // 242: weir.v1.Publisher.CancelScheduled:output_type -> weir.v1.CancelScheduledResponse
+	27,  // 243: weir.v1.Publisher.AllocateProducerIds:output_type -> weir.v1.AllocateProducerIdsResponse
+	35,  // 244: weir.v1.Log.Fetch:output_type -> weir.v1.FetchResponse
+	35,  // 245: weir.v1.Log.FetchStream:output_type -> weir.v1.FetchResponse
+	29,  // 246: weir.v1.Log.Read:output_type -> weir.v1.ReadResponse
+	38,  // 247: weir.v1.Log.ListOffsets:output_type -> weir.v1.ListOffsetsResponse
+	40,  // 248: weir.v1.Log.GetLatest:output_type -> weir.v1.GetLatestResponse
+	31,  // 249: weir.v1.Log.ListPending:output_type -> weir.v1.ListPendingResponse
+	33,  // 250: weir.v1.Log.DeleteRecords:output_type -> weir.v1.DeleteRecordsResponse
+	83,  // 251: weir.v1.Subscriber.StreamingPull:output_type -> weir.v1.PullResponse
+	52,  // 252: weir.v1.Subscriber.Pull:output_type -> weir.v1.PullMessagesResponse
+	55,  // 253: weir.v1.Subscriber.Receive:output_type -> weir.v1.ReceiveResponse
+	60,  // 254: weir.v1.Subscriber.AcknowledgeIds:output_type -> weir.v1.SettleIdsResponse
+	60,  // 255: weir.v1.Subscriber.NackIds:output_type -> weir.v1.SettleIdsResponse
+	60,  // 256: weir.v1.Subscriber.ExtendIds:output_type -> weir.v1.SettleIdsResponse
+	65,  // 257: weir.v1.Subscriber.Acknowledge:output_type -> weir.v1.AcknowledgeResponse
+	67,  // 258: weir.v1.Subscriber.Nack:output_type -> weir.v1.NackResponse
+	64,  // 259: weir.v1.Subscriber.AcknowledgeWithPublish:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	69,  // 260: weir.v1.Subscriber.ExtendDeadline:output_type -> weir.v1.ExtendDeadlineResponse
+	73,  // 261: weir.v1.Subscriber.Settle:output_type -> weir.v1.SettleResponse
+	92,  // 262: weir.v1.Subscriber.Seek:output_type -> weir.v1.SeekResponse
+	90,  // 263: weir.v1.Subscriber.GetPosition:output_type -> weir.v1.GetPositionResponse
+	42,  // 264: weir.v1.Subscriber.ListConsumers:output_type -> weir.v1.ListConsumersResponse
+	45,  // 265: weir.v1.Subscriber.DescribeMessage:output_type -> weir.v1.DescribeMessageResponse
+	47,  // 266: weir.v1.Subscriber.Skip:output_type -> weir.v1.SkipResponse
+	64,  // 267: weir.v1.Subscriber.Redrive:output_type -> weir.v1.AcknowledgeWithPublishResponse
+	49,  // 268: weir.v1.Connections.ListConnections:output_type -> weir.v1.ListConnectionsResponse
+	100, // 269: weir.v1.Metadata.Get:output_type -> weir.v1.GetMetadataResponse
+	94,  // 270: weir.v1.Metadata.Describe:output_type -> weir.v1.DescribeResponse
+	125, // 271: weir.v1.Groups.ListGroups:output_type -> weir.v1.ListGroupsResponse
+	127, // 272: weir.v1.Groups.DescribeGroup:output_type -> weir.v1.DescribeGroupResponse
+	129, // 273: weir.v1.Groups.ResetGroup:output_type -> weir.v1.ResetGroupResponse
+	131, // 274: weir.v1.Groups.DeleteGroup:output_type -> weir.v1.DeleteGroupResponse
+	133, // 275: weir.v1.Requester.Inbox:output_type -> weir.v1.InboxMessage
+	135, // 276: weir.v1.Requester.Reply:output_type -> weir.v1.ReplyResponse
+	151, // 277: weir.v1.Admin.ApplyTopic:output_type -> weir.v1.ApplyResponse
+	151, // 278: weir.v1.Admin.ChangeTopic:output_type -> weir.v1.ApplyResponse
+	151, // 279: weir.v1.Admin.DeleteTopic:output_type -> weir.v1.ApplyResponse
+	151, // 280: weir.v1.Admin.ApplySubscription:output_type -> weir.v1.ApplyResponse
+	151, // 281: weir.v1.Admin.ChangeSubscription:output_type -> weir.v1.ApplyResponse
+	151, // 282: weir.v1.Admin.DeleteSubscription:output_type -> weir.v1.ApplyResponse
+	151, // 283: weir.v1.Admin.TakeSnapshot:output_type -> weir.v1.ApplyResponse
+	151, // 284: weir.v1.Admin.DeleteSnapshot:output_type -> weir.v1.ApplyResponse
+	142, // 285: weir.v1.Admin.OpenRedrive:output_type -> weir.v1.OpenRedriveResponse
+	145, // 286: weir.v1.Admin.AddBroker:output_type -> weir.v1.AddBrokerResponse
+	151, // 287: weir.v1.Admin.DrainBroker:output_type -> weir.v1.ApplyResponse
+	151, // 288: weir.v1.Admin.SetBrokerRack:output_type -> weir.v1.ApplyResponse
+	149, // 289: weir.v1.Admin.FinalizeUpgrade:output_type -> weir.v1.FinalizeUpgradeResponse
+	151, // 290: weir.v1.Admin.SetLogLevel:output_type -> weir.v1.ApplyResponse
+	151, // 291: weir.v1.Exchanges.ApplyExchange:output_type -> weir.v1.ApplyResponse
+	151, // 292: weir.v1.Exchanges.DeleteExchange:output_type -> weir.v1.ApplyResponse
+	151, // 293: weir.v1.Exchanges.Bind:output_type -> weir.v1.ApplyResponse
+	151, // 294: weir.v1.Exchanges.Unbind:output_type -> weir.v1.ApplyResponse
+	153, // 295: weir.v1.Exchanges.GetExchange:output_type -> weir.v1.Exchange
+	158, // 296: weir.v1.Exchanges.ListExchanges:output_type -> weir.v1.ListExchangesResponse
+	160, // 297: weir.v1.Exchanges.ListBindings:output_type -> weir.v1.ListBindingsResponse
+	151, // 298: weir.v1.Queues.DeclareDefinitions:output_type -> weir.v1.ApplyResponse
+	151, // 299: weir.v1.Queues.ApplyQueuePolicy:output_type -> weir.v1.ApplyResponse
+	151, // 300: weir.v1.Queues.DeleteQueuePolicy:output_type -> weir.v1.ApplyResponse
+	165, // 301: weir.v1.Queues.GetQueuePolicy:output_type -> weir.v1.QueuePolicy
+	170, // 302: weir.v1.Queues.ListQueuePolicies:output_type -> weir.v1.ListQueuePoliciesResponse
+	195, // 303: weir.v1.Peer.Hello:output_type -> weir.v1.HelloResponse
+	198, // 304: weir.v1.Peer.Prepare:output_type -> weir.v1.FormResponse
+	198, // 305: weir.v1.Peer.Activate:output_type -> weir.v1.FormResponse
+	200, // 306: weir.v1.Peer.Join:output_type -> weir.v1.JoinResponse
+	202, // 307: weir.v1.Peer.Propose:output_type -> weir.v1.ProposeResponse
+	216, // 308: weir.v1.Peer.Exchange:output_type -> weir.v1.PeerDone
+	193, // 309: weir.v1.Peer.Forward:output_type -> weir.v1.ForwardResponse
+	135, // 310: weir.v1.Peer.PassReply:output_type -> weir.v1.ReplyResponse
+	178, // 311: weir.v1.Peer.Committed:output_type -> weir.v1.CommittedResponse
+	184, // 312: weir.v1.Peer.Positioned:output_type -> weir.v1.PositionedResponse
+	188, // 313: weir.v1.Peer.GroupPositions:output_type -> weir.v1.GroupPositionsResponse
+	182, // 314: weir.v1.Peer.ReportDemand:output_type -> weir.v1.ReportDemandResponse
+	191, // 315: weir.v1.Peer.Transact:output_type -> weir.v1.TransactResponse
+	186, // 316: weir.v1.Peer.AwaitVersion:output_type -> weir.v1.AwaitVersionResponse
+	174, // 317: weir.v1.Peer.Survey:output_type -> weir.v1.SurveyResponse
+	172, // 318: weir.v1.Peer.Archive:output_type -> weir.v1.ArchiveResponse
+	238, // [238:319] is the sub-list for method output_type
+	157, // [157:238] is the sub-list for method input_type
+	157, // [157:157] is the sub-list for extension type_name
+	157, // [157:157] is the sub-list for extension extendee
+	0,   // [0:157] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_weir_proto_init() }
@@ -17876,30 +17980,30 @@ func file_weir_v1_weir_proto_init() {
 	}
 	file_weir_v1_weir_proto_msgTypes[85].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[87].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[88].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[90].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[89].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[91].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[99].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[92].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[100].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[101].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[105].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[102].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[106].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[107].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[108].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[109].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[114].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[130].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[110].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[115].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[131].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[195].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[132].OneofWrappers = []any{}
 	file_weir_v1_weir_proto_msgTypes[196].OneofWrappers = []any{}
-	file_weir_v1_weir_proto_msgTypes[203].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[197].OneofWrappers = []any{}
+	file_weir_v1_weir_proto_msgTypes[204].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_weir_proto_rawDesc), len(file_weir_v1_weir_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   213,
+			NumMessages:   214,
 			NumExtensions: 0,
 			NumServices:   11,
 		},

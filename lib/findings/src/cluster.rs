@@ -27,8 +27,9 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
         }];
     };
     let has_stopped = survey.assignments().chain([metadata_group]).any(|p| survey.is_leaderless(p));
-    let brokers = survey.metadata.brokers.iter();
+    let brokers = survey.metadata.brokers.iter().filter(|b| !survey.strays.contains_key(&b.name));
     let mut all: Vec<_> = brokers.filter_map(|b| of_broker(survey, b, has_stopped)).collect();
+    all.extend(survey.strays.iter().map(|(name, cluster_id)| of_stray(survey, name, cluster_id)));
     all.extend(of_metadata(survey, metadata_group));
     all.extend(of_voters(survey, metadata_group));
     all.extend(of_partitions(survey));
@@ -43,12 +44,12 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
 
 /// `has_stopped` is true if some partition has no leader, of which a missing broker is the cause.
 fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<Finding> {
-    let v1::Broker { id, client_address: address, .. } = broker;
+    let v1::Broker { id, name, client_address: address, .. } = broker;
     let missing = if has_stopped { Severity::Critical } else { Severity::Warning };
     let found = |severity, reason, cause: &str, remedy: &str| Finding {
         severity,
         reason,
-        subject: Subject::Broker(broker.name.clone()),
+        subject: Subject::Broker(name.clone()),
         cause: cause.to_owned(),
         remedy: remedy.to_owned(),
     };
@@ -62,14 +63,14 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
         ("lost", _) => found(
             Severity::Warning,
             "BrokerLost",
-            &format!("the data that it had under the id {id} is lost"),
+            "its earlier data is lost",
             "keep the other brokers running until its replicas are rebuilt",
         ),
         ("expected", _) => found(
             Severity::Note,
             "BrokerExpected",
             "it is registered, and has not joined",
-            &format!("start it, or remove it with `weir cluster drain {id}`"),
+            &format!("start it, or remove it with `weir cluster drain {name}`"),
         ),
         (_, Some(error)) if *id == survey.metadata.answered_by => found(
             missing,
@@ -81,7 +82,7 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             missing,
             "BrokerDown",
             &format!("it does not answer at {address}: {error}"),
-            "start it, and delete no volume; its log or, on Kubernetes, `kubectl weir status` says why",
+            "delete no volume; start it, or see what it waits for in its log or, on Kubernetes, in `kubectl weir status`",
         ),
         _ if survey.diverged.contains(id) => found(
             Severity::Critical,
@@ -105,10 +106,23 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             Severity::Note,
             "BrokerDraining",
             "its replicas are moving to other brokers",
-            &format!("wait, or keep it with `weir cluster drain {id} --cancel`"),
+            &format!("wait, or keep it with `weir cluster drain {name} --cancel`"),
         ),
         _ => return None,
     })
+}
+
+fn of_stray(survey: &Survey, name: &str, cluster_id: &str) -> Finding {
+    let (severity, reason, cause) = if cluster_id == survey.metadata.cluster_id {
+        let cause = "it and this cluster have each accepted a loss of data without the other, \
+                     so its clients see other records";
+        (Severity::Critical, "TwoHistories", cause.to_owned())
+    } else {
+        let cause = format!("it is among the peers, but serves another cluster, {cluster_id}");
+        (Severity::Warning, "StrayBroker", cause)
+    };
+    let remedy = format!("delete no volume, and see {reason} in the runbook");
+    Finding { severity, reason, subject: Subject::Broker(name.to_owned()), cause, remedy }
 }
 
 fn of_rollback(survey: &Survey, broker: u64) -> String {

@@ -16,6 +16,8 @@ pub struct Survey {
     pub reload_errors: BTreeMap<u64, String>,
     /// Brokers that see a replica with committed records which its leader lacks.
     pub diverged: BTreeSet<u64>,
+    /// Brokers that serve without this cluster, by name, with the id of the one that they serve.
+    pub strays: BTreeMap<String, String>,
     /// Reports of the leaders, by Raft group. Only administrators see that of the metadata.
     pub partitions: BTreeMap<u64, v1::PartitionStatus>,
     /// Report of the controller, if it has answered. Only administrators see it.
@@ -89,6 +91,7 @@ impl Survey {
         if answer.diverged_partitions > 0 {
             self.diverged.insert(answer.broker);
         }
+        self.strays.extend(answer.stray_brokers.into_iter().map(|at| (at.name, at.cluster_id)));
         for status in answer.partitions {
             self.add(status);
         }

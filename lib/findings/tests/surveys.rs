@@ -146,6 +146,8 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
         (|s| s.metadata.topics[0].partitions[0].settled = false, "Moving"),
         (|s| s.metadata.rolled_back_brokers = vec![2], "VolumeRolledBack"),
         (|s| s.diverged = [2].into(), "CommittedLogLost"),
+        (|s| s.strays = [("b".into(), s.metadata.cluster_id.clone())].into(), "TwoHistories"),
+        (|s| s.strays = [("b".into(), "another".into())].into(), "StrayBroker"),
         (|s| s.metadata.full_brokers = vec![2], "DiskFull"),
         (|s| s.metadata.damaged_brokers = vec![2], "StoreDamaged"),
         (|s| s.reload_errors = [1, 2].map(|id| (id, "invalid".into())).into(), "ReloadFailed"),

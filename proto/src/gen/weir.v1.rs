@@ -1412,6 +1412,23 @@ pub struct DescribeResponse {
     /// the leader lacks. Only administrators see it.
     #[prost(uint32, tag = "6")]
     pub diverged_partitions: u32,
+    /// Id of the broker's cluster. Empty before version 0.4.0, and for a caller without any grant.
+    #[prost(string, tag = "7")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// At most eight. Only administrators see them.
+    #[prost(message, repeated, tag = "8")]
+    pub stray_brokers: ::prost::alloc::vec::Vec<StrayBroker>,
+}
+/// A broker that is among the configured peers or the lost members of a cluster, and serves clients
+/// without it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StrayBroker {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Id of the cluster that it serves. If that is the same one, each side has accepted a loss of data
+    /// without the other.
+    #[prost(string, tag = "2")]
+    pub cluster_id: ::prost::alloc::string::String,
 }
 /// Status of a partition, as its leader reports it.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2831,6 +2848,9 @@ pub struct HelloResponse {
     /// Highest feature level that the program supports.
     #[prost(uint32, tag = "8")]
     pub feature_level_max: u32,
+    /// See `PeerHello.history`. Empty while the broker starts.
+    #[prost(uint64, repeated, tag = "9")]
+    pub history: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeerMember {
@@ -3084,6 +3104,10 @@ pub struct PeerHello {
     /// Incarnation of the sender's data; 0 until the sender is active.
     #[prost(uint64, tag = "4")]
     pub incarnation: u64,
+    /// One number for each loss of data that the sender's cluster has accepted, the oldest first. Only
+    /// streams name it.
+    #[prost(uint64, repeated, tag = "5")]
+    pub history: ::prost::alloc::vec::Vec<u64>,
 }
 /// Announces the leader of a Raft group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

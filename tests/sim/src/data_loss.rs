@@ -67,7 +67,7 @@ impl World {
         for _ in 0..2 * waiting.len() {
             let (mut own, meta) = waiting.remove(0);
             let others = Vec::from_iter(waiting.iter().map(|(report, _)| report.clone()));
-            match own.decide(&meta, &others) {
+            match own.decide(&meta, &others, &[]) {
                 LossDecision::CarryOut(plan) => return Some(*plan),
                 LossDecision::Refuse | LossDecision::Start => return None,
                 LossDecision::Wait(obstacle) => obstacles.push(obstacle),

@@ -16,6 +16,12 @@ pub fn is_outgrown_by(meta: &MetadataState, me: BrokerId, caller: BrokerId) -> b
     caller.0 > meta.last_id || has_never_grown(meta) || has_reused(meta, caller)
 }
 
+/// Returns true if the cluster of `me` has removed a broker. Ids only grow, so a missing one up to the
+/// newest was removed, and a higher one may have joined since.
+pub fn has_removed(meta: &MetadataState, me: BrokerId, broker: BrokerId) -> bool {
+    meta.broker(broker).is_none() && broker.0 <= meta.last_id && !is_outgrown_by(meta, me, broker)
+}
+
 /// Returns true if the metadata has its first assignment. A broker that joins causes another one.
 fn has_never_grown(meta: &MetadataState) -> bool {
     meta.assignment(METADATA_GROUP).is_some_and(|group| group.epoch == 0)

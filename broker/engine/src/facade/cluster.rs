@@ -9,6 +9,7 @@ use crate::model::{
     self, Assignment, BrokerId, CursorStatus, GroupStatus, RaftGroupId, Subscription, Topic,
 };
 use crate::runtime::archive::ArchiveStatus;
+use crate::runtime::view::Stray;
 use crate::subscribe::filter::Filters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{self, Unbounded};
@@ -228,6 +229,11 @@ impl ClusterView<'_> {
             return 0;
         }
         self.engine.driver.sum(|node| node.diverged_groups() as u32).await.unwrap_or(0)
+    }
+
+    /// Returns the brokers that serve without this cluster. Only administrators see them.
+    pub fn strays(&self) -> Vec<Stray> {
+        if self.visible.is_some() { Vec::new() } else { self.engine.view.strays.read().clone() }
     }
 
     /// Returns the bytes of log of each partition that has a replica here.

@@ -277,6 +277,8 @@ pub struct BrokerView {
     /// Replicas here that could not be opened and that no other broker replaces; the broker serves
     /// without them.
     pub not_opened: HashSet<RaftGroupId>,
+    /// The strays that this broker has found last.
+    pub strays: RwLock<Vec<Stray>>,
     leaders: RwLock<HashMap<RaftGroupId, (u64, BrokerId)>>,
     /// Changes when any existing group loses its leader.
     pub(crate) leader_losses: watch::Sender<()>,
@@ -290,6 +292,15 @@ pub struct BrokerView {
     store: Arc<dyn Store>,
     shared: Arc<Shared>,
     clock: Clock,
+}
+
+/// A configured peer or a lost member that serves clients without this broker's cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stray {
+    /// Its name.
+    pub name: String,
+    /// The cluster that it serves. With the same id, it has another history.
+    pub cluster_id: String,
 }
 
 /// A slowed publisher checks its limit at least this often, in ms.
@@ -320,6 +331,7 @@ impl BrokerView {
             is_outdated: AtomicBool::new(false),
             is_current: AtomicBool::new(false),
             not_opened,
+            strays: RwLock::default(),
             leaders: RwLock::default(),
             leader_losses: Default::default(),
             leader_changes: Default::default(),

@@ -371,7 +371,17 @@ impl Metadata for GrpcContext {
             reload_error.extend((self.report)().reload_error.chars().take(RELOAD_ERROR_CHARS_MAX));
         }
 
-        let bytes_max = ANSWER_BYTES_MAX - prost::Message::encoded_len(&reload_error);
+        let strays = cluster.strays().into_iter();
+        let own = v1::DescribeResponse {
+            reload_error,
+            cluster_id: if cluster.is_hidden() { "" } else { cluster.id() }.to_owned(),
+            stray_brokers: Vec::from_iter(
+                strays.map(|at| v1::StrayBroker { name: at.name, cluster_id: at.cluster_id }),
+            ),
+            ..Default::default()
+        };
+
+        let bytes_max = ANSWER_BYTES_MAX - prost::Message::encoded_len(&own);
         let (partitions, next) =
             describe_page(cluster, &topics, from, bytes_max, &mut healthy_digest).await;
         let next_page_token = next.map_or(String::new(), StatusPosition::token);
@@ -381,8 +391,8 @@ impl Metadata for GrpcContext {
             partitions,
             next_page_token,
             healthy_digest,
-            reload_error,
             diverged_partitions: cluster.diverged_partitions().await,
+            ..own
         };
         Ok(response::once(Default::default(), EncodedResponse::new(&page, held)))
     }

@@ -12,7 +12,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::Broker;
-use weir_core::node::outgrown::is_outgrown_by;
+use weir_core::node::outgrown::has_removed;
+use weir_core::recovery::data_loss::History;
 use weir_engine::error::ErrorKind;
 use weir_engine::runtime::view::BrokerView;
 use weir_proto::v1;
@@ -49,9 +50,8 @@ impl Link {
             let meta = self.view.metadata();
             let member = meta.broker(self.to);
             let named = member.map(|member| self.address_of(member, failed));
-            let may_be_outgrown = || is_outgrown_by(&meta, self.view.broker, self.to);
-            if named.is_none() && self.to.0 <= meta.last_id && !may_be_outgrown() {
-                return; // the peer was removed
+            if has_removed(&meta, self.view.broker, self.to) {
+                return;
             }
             if named.is_none() {
                 // a broker that joins may have missed its leader, or have forgotten its address
@@ -150,7 +150,8 @@ impl Link {
         let (sender, receiver) = mpsc::channel(PASSING_FRAMES_MAX);
         // sent first: otherwise acknowledgements over this stream could be missed later
         let mut announced = self.view.incarnation.load(Ordering::Acquire);
-        let hello = Some(v1::PeerHello { incarnation: announced, ..self.hello.clone() });
+        let History(history) = History::of(&self.view.metadata());
+        let hello = Some(v1::PeerHello { incarnation: announced, history, ..self.hello.clone() });
         let peer_address = self.introductions.own_address.clone();
         let first =
             v1::PeerFrame { hello, process: self.process, peer_address, ..Default::default() };

@@ -46,7 +46,7 @@ fn session(trio: &Trio, (from, to): (usize, usize), principal: &str) -> Vec<u8> 
     let [broker_id, to_broker_id] = [from, to].map(|at| trio.brokers[at].broker.0);
     let cluster_id = trio.brokers[0].view.metadata().cluster_id.clone();
     let session = v1::ForwardedSession {
-        hello: Some(v1::PeerHello { cluster_id, broker_id, to_broker_id, incarnation: 0 }),
+        hello: Some(v1::PeerHello { cluster_id, broker_id, to_broker_id, ..Default::default() }),
         principal: principal.into(),
         namespace: "default".into(),
         address: "192.0.2.7".into(),

@@ -47,7 +47,12 @@ async fn the_certificate_of_one_broker_cannot_speak_or_join_for_another() {
     let cluster_id = c.view.metadata().cluster_id.clone();
     let hello = |from: &Running| {
         let (cluster_id, broker_id) = (cluster_id.clone(), from.broker.0);
-        Some(v1::PeerHello { cluster_id, broker_id, to_broker_id: c.broker.0, incarnation: 0 })
+        Some(v1::PeerHello {
+            cluster_id,
+            broker_id,
+            to_broker_id: c.broker.0,
+            ..Default::default()
+        })
     };
     let mut peer = v1::peer_client::PeerClient::new(channel_of_b(&files, c.peer));
     peer.committed(v1::CommittedRequest { hello: hello(b) }).await.unwrap();

@@ -50,7 +50,7 @@ async fn forged_peer_messages_change_nothing() {
             cluster_id: cluster_id.to_owned(),
             broker_id,
             to_broker_id,
-            incarnation: 0,
+            ..Default::default()
         }),
         ..Default::default()
     };
@@ -110,7 +110,7 @@ async fn forged_calls_to_the_peer_port_change_nothing() {
             cluster_id: cluster_id.to_owned(),
             broker_id,
             to_broker_id,
-            incarnation: 0,
+            ..Default::default()
         })
     };
     let cases = [
@@ -244,8 +244,12 @@ async fn forged_commands_of_a_member_are_refused() {
         ),
     ] {
         let (cluster_id, to_broker_id) = (before.cluster_id.clone(), me.id);
-        let hello =
-            Some(v1::PeerHello { cluster_id, broker_id: member, to_broker_id, incarnation: 0 });
+        let hello = Some(v1::PeerHello {
+            cluster_id,
+            broker_id: member,
+            to_broker_id,
+            ..Default::default()
+        });
         let command = Command::from(kind.clone()).encode_to_vec().into();
         let refused = peer.propose(v1::ProposeRequest { command, hello }).await.unwrap_err();
         assert_eq!(
@@ -260,7 +264,7 @@ async fn forged_commands_of_a_member_are_refused() {
         cluster_id: before.cluster_id.clone(),
         broker_id: member,
         to_broker_id: me.id,
-        incarnation: 0,
+        ..Default::default()
     };
     let frame = v1::PeerFrame { hello: Some(hello), ..Default::default() };
     let refused = peer.exchange(futures::stream::iter([frame.clone(), frame])).await.unwrap_err();

@@ -382,7 +382,7 @@ async fn a_caller_that_is_no_broker_can_neither_reserve_messages_nor_send_steps(
         let hello = |cluster_id: &str, broker_id: u64| {
             let cluster_id = cluster_id.to_owned();
             let to_broker_id = broker.broker.0;
-            Some(v1::PeerHello { cluster_id, broker_id, to_broker_id, incarnation: 0 })
+            Some(v1::PeerHello { cluster_id, broker_id, to_broker_id, ..Default::default() })
         };
         let peer_port = shop.0.channel_of(&Role::Operator, broker.peer);
         let client_port = shop.0.channel(at).await;

@@ -80,8 +80,9 @@ impl Cluster {
         let (to, brokers) = (metadata.controller, &metadata.brokers);
         let from = brokers.iter().find(|b| b.id != to).unwrap().id;
         let at = brokers.iter().position(|b| b.id == to).unwrap();
-        let (cluster_id, incarnation) = (metadata.cluster_id.clone(), 0);
-        let hello = v1::PeerHello { cluster_id, broker_id: from, to_broker_id: to, incarnation };
+        let cluster_id = metadata.cluster_id.clone();
+        let hello =
+            v1::PeerHello { cluster_id, broker_id: from, to_broker_id: to, ..Default::default() };
         let mut peer = v1::peer_client::PeerClient::new(connect(self.addresses[at].peer).await);
         let answer = peer.propose(v1::ProposeRequest { command, hello: Some(hello) }).await;
         let reason = |status: tonic::Status| status.get_details_error_info().unwrap().reason;

@@ -1157,20 +1157,32 @@ class DescribeRequest(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ..., only_unhealthy: bool = ...) -> None: ...
 
 class DescribeResponse(_message.Message):
-    __slots__ = ("broker", "partitions", "next_page_token", "healthy_digest", "reload_error", "diverged_partitions")
+    __slots__ = ("broker", "partitions", "next_page_token", "healthy_digest", "reload_error", "diverged_partitions", "cluster_id", "stray_brokers")
     BROKER_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
     HEALTHY_DIGEST_FIELD_NUMBER: _ClassVar[int]
     RELOAD_ERROR_FIELD_NUMBER: _ClassVar[int]
     DIVERGED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    STRAY_BROKERS_FIELD_NUMBER: _ClassVar[int]
     broker: int
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionStatus]
     next_page_token: str
     healthy_digest: int
     reload_error: str
     diverged_partitions: int
-    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ..., reload_error: _Optional[str] = ..., diverged_partitions: _Optional[int] = ...) -> None: ...
+    cluster_id: str
+    stray_brokers: _containers.RepeatedCompositeFieldContainer[StrayBroker]
+    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ..., reload_error: _Optional[str] = ..., diverged_partitions: _Optional[int] = ..., cluster_id: _Optional[str] = ..., stray_brokers: _Optional[_Iterable[_Union[StrayBroker, _Mapping]]] = ...) -> None: ...
+
+class StrayBroker(_message.Message):
+    __slots__ = ("name", "cluster_id")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    cluster_id: str
+    def __init__(self, name: _Optional[str] = ..., cluster_id: _Optional[str] = ...) -> None: ...
 
 class PartitionStatus(_message.Message):
     __slots__ = ("topic", "partition", "group", "term", "start_offset", "high_watermark", "log_bytes", "replicas", "subscriptions", "slowed_percent", "held_back", "unrepaired_entries", "local_start_offset", "archived_offset", "archived_bytes", "cold_end_offset")
@@ -2337,7 +2349,7 @@ class HelloRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ..., cluster_id: _Optional[str] = ...) -> None: ...
 
 class HelloResponse(_message.Message):
-    __slots__ = ("name", "cluster_id", "broker_id", "active", "members", "caller_is_replaceable", "version", "feature_level_max")
+    __slots__ = ("name", "cluster_id", "broker_id", "active", "members", "caller_is_replaceable", "version", "feature_level_max", "history")
     NAME_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     BROKER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -2346,6 +2358,7 @@ class HelloResponse(_message.Message):
     CALLER_IS_REPLACEABLE_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     FEATURE_LEVEL_MAX_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
     name: str
     cluster_id: str
     broker_id: int
@@ -2354,7 +2367,8 @@ class HelloResponse(_message.Message):
     caller_is_replaceable: bool
     version: str
     feature_level_max: int
-    def __init__(self, name: _Optional[str] = ..., cluster_id: _Optional[str] = ..., broker_id: _Optional[int] = ..., active: bool = ..., members: _Optional[_Iterable[_Union[PeerMember, _Mapping]]] = ..., caller_is_replaceable: bool = ..., version: _Optional[str] = ..., feature_level_max: _Optional[int] = ...) -> None: ...
+    history: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, name: _Optional[str] = ..., cluster_id: _Optional[str] = ..., broker_id: _Optional[int] = ..., active: bool = ..., members: _Optional[_Iterable[_Union[PeerMember, _Mapping]]] = ..., caller_is_replaceable: bool = ..., version: _Optional[str] = ..., feature_level_max: _Optional[int] = ..., history: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class PeerMember(_message.Message):
     __slots__ = ("broker_id", "peer_address")
@@ -2549,16 +2563,18 @@ class Asleep(_message.Message):
     def __init__(self, group: _Optional[int] = ..., term: _Optional[int] = ..., index: _Optional[int] = ...) -> None: ...
 
 class PeerHello(_message.Message):
-    __slots__ = ("cluster_id", "broker_id", "to_broker_id", "incarnation")
+    __slots__ = ("cluster_id", "broker_id", "to_broker_id", "incarnation", "history")
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     BROKER_ID_FIELD_NUMBER: _ClassVar[int]
     TO_BROKER_ID_FIELD_NUMBER: _ClassVar[int]
     INCARNATION_FIELD_NUMBER: _ClassVar[int]
+    HISTORY_FIELD_NUMBER: _ClassVar[int]
     cluster_id: str
     broker_id: int
     to_broker_id: int
     incarnation: int
-    def __init__(self, cluster_id: _Optional[str] = ..., broker_id: _Optional[int] = ..., to_broker_id: _Optional[int] = ..., incarnation: _Optional[int] = ...) -> None: ...
+    history: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, cluster_id: _Optional[str] = ..., broker_id: _Optional[int] = ..., to_broker_id: _Optional[int] = ..., incarnation: _Optional[int] = ..., history: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class LeaderAnnouncement(_message.Message):
     __slots__ = ("group", "term", "settled_epoch", "is_blocked", "has_ended")

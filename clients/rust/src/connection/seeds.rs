@@ -41,7 +41,7 @@ impl Client {
     }
 
     /// Returns the id of the cluster that answers at a broker's address; `None` if none does.
-    pub async fn cluster_at(&self, address: &str) -> Option<String> {
+    async fn cluster_at(&self, address: &str) -> Option<String> {
         let mut broker = MetadataClient::new(self.direct(address).ok()?);
         // Any name keeps the answer small.
         let request = routes_request(vec!["none".to_owned()]);

@@ -5,6 +5,7 @@
 //! crash only repeats a step. No timeout decides who is absent: a slow broker would lose its
 //! data, and two brokers that cannot reach each other would both continue.
 
+use super::history::History;
 use super::inventory::Inventory;
 use super::plan::{LossPlan, Survivors};
 use crate::ids::METADATA_GROUP;
@@ -122,37 +123,19 @@ pub enum WaitReason {
 
 impl BrokerReport {
     /// Decides the next step from the reports of the `others` that answer, and updates the
-    /// participants. `meta` is this broker's own metadata.
-    pub fn decide(&mut self, meta: &MetadataState, others: &[Self]) -> LossDecision {
-        let all = others.iter().chain([&*self]);
-        let waiting = all.filter(|other| other.request == self.request && !self.leaves_out(other));
-        self.participants = waiting.map(|other| other.inventory.broker).collect();
-        self.participants.sort_unstable();
-
-        self.follow(meta, others).unwrap_or_else(|| self.lead(meta, others))
-    }
-
-    /// As [`Self::decide`]. No plan is made without one of the `callers`, who have asked for this
-    /// report. It may have joined since this broker's metadata, and have newer data.
-    pub fn decide_with_callers(
+    /// participants. `meta` is this broker's own metadata. `callers` have asked for this report.
+    pub fn decide(
         &mut self,
         meta: &MetadataState,
         others: &[Self],
         callers: &[String],
     ) -> LossDecision {
-        let decision = self.decide(meta, others);
-        let is_known = |name: &&String| {
-            others.iter().any(|other| other.name == **name) || self.request.absent.contains(name)
-        };
-        let mut plans = others.iter().filter_map(|other| other.plan.as_ref());
-        let is_planned = plans.any(|plan| plan.fits(&self.inventory));
+        let all = others.iter().chain([&*self]);
+        let waiting = all.filter(|other| other.request == self.request && !self.leaves_out(other));
+        self.participants = waiting.map(|other| other.inventory.broker).collect();
+        self.participants.sort_unstable();
 
-        match callers.iter().find(|name| !is_known(name)) {
-            Some(name) if matches!(decision, LossDecision::CarryOut(_)) && !is_planned => {
-                LossDecision::Wait(WaitReason::Unreached(name.clone()))
-            }
-            _ => decision,
-        }
+        self.follow(meta, others).unwrap_or_else(|| self.lead(meta, others, callers))
     }
 
     fn leaves_out(&self, other: &Self) -> bool {
@@ -198,7 +181,7 @@ impl BrokerReport {
         (!rest.is_empty()).then(|| rest.join(", "))
     }
 
-    fn lead(&self, meta: &MetadataState, others: &[Self]) -> LossDecision {
+    fn lead(&self, meta: &MetadataState, others: &[Self], callers: &[String]) -> LossDecision {
         if let Some(other) = others.iter().find(|other| other.is_starting) {
             return LossDecision::Wait(WaitReason::Starting(other.name.clone()));
         }
@@ -225,9 +208,20 @@ impl BrokerReport {
             (Some(running), _) => Err(WaitReason::Running(running.name.clone())),
             _ if self.leaves_out(self) => Err(WaitReason::LeftOut),
             (_, Some(names)) => Err(WaitReason::Silent(names)),
-            (None, None) => self.make_plan(meta, others),
+            (None, None) => {
+                self.check_callers(others, callers).and_then(|()| self.make_plan(meta, others))
+            }
         };
         planned.map_or_else(LossDecision::Wait, |plan| LossDecision::CarryOut(plan.into()))
+    }
+
+    /// A caller may have joined since this broker's metadata, and have newer data.
+    fn check_callers(&self, others: &[Self], callers: &[String]) -> Result<(), WaitReason> {
+        let is_known = |name: &&String| {
+            others.iter().any(|other| other.name == **name) || self.request.absent.contains(name)
+        };
+        let unknown = callers.iter().find(|name| !is_known(name));
+        unknown.map_or(Ok(()), |name| Err(WaitReason::Unreached(name.clone())))
     }
 
     fn make_plan(&self, meta: &MetadataState, others: &[Self]) -> Result<LossPlan, WaitReason> {
@@ -253,6 +247,7 @@ impl BrokerReport {
         let has_diverged = |other: &&Self| {
             let id = other.inventory.broker;
             meta.running_brokers().any(|member| member.id == id) && !survivors.contains(id)
+                || History::of(meta).contradicts(&other.inventory.history)
         };
         if let Some(other) = present().find(has_diverged) {
             return Err(WaitReason::Diverged(other.name.clone()));

@@ -1,5 +1,6 @@
 //! What the store of a broker holds while its node is not open.
 
+use super::history::History;
 use crate::effects::Effects;
 use crate::hash::mix;
 use crate::ids::{BrokerId, METADATA_GROUP};
@@ -82,6 +83,9 @@ pub struct Inventory {
     /// Whether the broker's node is open. Its replicas are not listed then.
     #[prost(bool, tag = "7")]
     pub is_running: bool,
+    /// The [`History`] of its metadata.
+    #[prost(uint64, repeated, tag = "8")]
+    pub history: Vec<u64>,
 }
 
 impl Inventory {
@@ -128,7 +132,10 @@ impl Inventory {
         copy.append_time_ms = replica.applied_time_ms();
 
         match replica.machine() {
-            Machine::Metadata(state) => self.losses = state.losses.len() as u64,
+            Machine::Metadata(state) => {
+                self.losses = state.losses.len() as u64;
+                self.history = History::of(state).0;
+            }
             Machine::Partition(state) => {
                 copy.end_offset = state.next_offset;
                 copy.seeks =

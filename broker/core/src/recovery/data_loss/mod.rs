@@ -7,8 +7,10 @@
 //! | `agreement.rs` | when a broker waits, refuses, plans or starts |
 //! | `plan.rs` | the copy from which each group continues, and the new metadata |
 //! | `rewrite.rs` | the one write with which a broker carries out a plan |
+//! | `history.rs` | whether two parts of a cluster have each continued without the other |
 
 mod agreement;
+mod history;
 mod inventory;
 mod plan;
 mod rewrite;
@@ -17,6 +19,7 @@ mod rewrite;
 mod tests;
 
 pub use agreement::{BrokerReport, LossDecision, LossRequest, WaitReason};
+pub use history::History;
 pub use inventory::{Inventory, ReplicaCopy};
 pub use plan::{KeptGroup, LossPlan};
 pub(crate) use rewrite::membership_entries;

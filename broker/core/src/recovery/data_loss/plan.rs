@@ -1,6 +1,7 @@
 //! The copy from which each group continues, and the metadata of the remaining brokers.
 
 use super::inventory::{Inventory, ReplicaCopy};
+use crate::hash::mix;
 use crate::ids::{METADATA_GROUP, RaftGroupId};
 use crate::machine::metadata::state::{AcceptedLoss, Assignment, MetadataState, ReplicaRecord};
 use crate::node::incarnation::members;
@@ -182,6 +183,13 @@ impl<'a> Survivors<'a> {
         })
     }
 
+    /// Differs for other survivors or another request, so that two parts of a cluster that each
+    /// accept a loss have different [histories](super::History) and ids.
+    fn fingerprint(&self, id: &str) -> u64 {
+        let stores = self.inventories.values().flat_map(|own| [own.broker, own.fingerprint()]);
+        stores.chain(id.bytes().map(u64::from)).fold(0, |hash, number| mix(hash ^ number))
+    }
+
     /// Makes the plan for a loss. `source` is the copy that the metadata is from.
     pub(super) fn plan(&self, id: &str, source: &ReplicaCopy) -> LossPlan {
         let inventories = || self.inventories.values();
@@ -191,7 +199,7 @@ impl<'a> Survivors<'a> {
         let loss = AcceptedLoss {
             id: id.to_owned(),
             term: term + TERMS_SKIPPED,
-            last_id: self.meta.last_id + IDS_SKIPPED,
+            last_id: self.meta.last_id + IDS_SKIPPED + self.fingerprint(id) % IDS_SKIPPED,
             incarnation: incarnation + INCARNATIONS_SKIPPED,
         };
 

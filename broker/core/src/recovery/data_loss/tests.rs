@@ -110,7 +110,7 @@ impl Cluster {
         let mut others = vec![agreed(0), agreed(1)];
         change(&mut others);
         let (mut own, meta) = self.report(2);
-        own.decide(&meta, &others)
+        own.decide(&meta, &others, &[])
     }
 
     fn accept(&self) -> LossPlan {
@@ -173,7 +173,7 @@ proptest! {
             own.plan.clone_from(&plans[at]);
             let others = (0..3).filter(|other| *other != at && heard & (8 | (1 << other)) != 0);
             let others = Vec::from_iter(others.filter_map(|other| reports[other].clone()));
-            match own.decide(&meta, &others) {
+            match own.decide(&meta, &others, &[]) {
                 LossDecision::Wait(_) => {}
                 LossDecision::CarryOut(plan) => prop_assert!(plans[at].replace(*plan).is_none()),
                 LossDecision::Refuse => prop_assert!(false, "a majority is lost"),
@@ -265,7 +265,30 @@ fn a_member_that_has_missed_an_earlier_loss_is_not_fenced_unless_it_is_named() {
         participants: vec![1, 2, 3],
         ..other
     });
-    assert_eq!(own.decide(&meta, &others), LossDecision::Wait(WaitReason::Diverged("b1".into())));
+    assert_eq!(
+        own.decide(&meta, &others, &[]),
+        LossDecision::Wait(WaitReason::Diverged("b1".into()))
+    );
+}
+
+#[test]
+fn parts_that_have_continued_apart_have_other_ids_and_are_not_merged() {
+    let cluster = Cluster::new();
+    let [first, second] = [0, 1].map(|at| {
+        let (mut own, meta) = cluster.report(at);
+        own.request.absent =
+            (1..=7).filter(|id| *id != at + 1).map(|id| format!("b{id}")).collect();
+        let LossDecision::CarryOut(plan) = own.decide(&meta, &[], &[]) else { panic!("no plan") };
+        plan.carry_out(BrokerId(own.inventory.broker), &cluster.stores[at], 2).unwrap();
+        cluster.report(at)
+    });
+    assert!(History::of(&first.1).contradicts(&second.0.inventory.history));
+    assert!(first.1.brokers.keys().all(|id| !second.1.brokers.contains_key(id)));
+
+    let request = LossRequest { id: "again".into(), absent: Vec::new() };
+    let other = BrokerReport { request: request.clone(), participants: vec![1, 2], ..first.0 };
+    let decision = BrokerReport { request, ..second.0 }.decide(&second.1, &[other], &[]);
+    assert_eq!(decision, LossDecision::Wait(WaitReason::Diverged("b1".into())));
 }
 
 #[test]

@@ -12,11 +12,16 @@ use weir_proto::{levels, v1};
 #[derive(Clone)]
 pub(crate) enum BrokerRef {
     Id(u64),
+    /// Written as `id:3`, for clusters whose names are numbers.
+    OnlyId(u64),
     Name(String),
 }
 
 impl BrokerRef {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        if let Some(id) = text.strip_prefix("id:") {
+            return args::count(id).map(Self::OnlyId);
+        }
         if text.starts_with(char::is_alphabetic) {
             return args::part(text).map(Self::Name);
         }
@@ -34,7 +39,17 @@ impl BrokerRef {
         mut brokers: impl Iterator<Item = &'a v1::Broker>,
     ) -> anyhow::Result<u64> {
         let name = match self {
-            Self::Id(id) => return Ok(*id),
+            Self::Id(id) => {
+                if let Some(other) = brokers.find(|at| at.name == id.to_string() && at.id != *id) {
+                    anyhow::bail!(
+                        "{id} is ambiguous, because the broker {} has that name; write id:{id} or id:{}",
+                        other.id,
+                        other.id
+                    );
+                }
+                return Ok(*id);
+            }
+            Self::OnlyId(id) => return Ok(*id),
             Self::Name(name) => name,
         };
 

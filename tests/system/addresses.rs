@@ -179,6 +179,64 @@ async fn copies_of_all_volumes_at_other_addresses_never_call_the_original() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_copy_gives_its_clients_no_address_of_the_original() {
+    let mut live = Brokers::formed().await;
+    let mut copies = Brokers::new();
+    fs::rename(live.kill_and_copy(0), copies.volume(0)).unwrap();
+    live.start(0, &[0, 1, 2]);
+    copies.start(0, &[0, 1, 2]);
+
+    copies.has_finding("has not announced an address").await;
+    assert_ne!(copies.run("topic delete t --yes").0, 0);
+    assert!(live.succeeds("consume --topic t --until-end").await.contains("kept"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_process_on_a_copy_of_a_volume_is_refused_while_the_member_runs() {
+    let mut live = Brokers::formed().await;
+    let mut copies = Brokers::new();
+    fs::rename(live.kill_and_copy(2), copies.volume(2)).unwrap();
+    live.start(2, &[0, 1, 2]);
+    live.succeeds("cluster health").await;
+
+    copies.start_logged(2, copies.command(2, &[]));
+    copies.logs(2, "is a copy of its volume").await;
+    assert_eq!(live.run("cluster health").0, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_cluster_forms_while_a_broker_answers_under_another_name() {
+    let mut brokers = Brokers::new();
+    (1..3).for_each(|broker| brokers.start(broker, &[0, 1, 2]));
+    brokers.at.swap(1, 2);
+
+    brokers.start_logged(0, brokers.command(0, &[0, 1, 2]));
+    brokers.logs(0, "b2 answers there").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_with_another_url_of_the_archive_is_named() {
+    let mut brokers = Brokers::new();
+    let [bucket, alias] = ["bucket", "alias"].map(|name| brokers.folder.path().join(name));
+    fs::create_dir(&bucket).unwrap();
+    std::os::unix::fs::symlink(&bucket, &alias).unwrap();
+
+    for (broker, folder) in [&bucket, &bucket, &alias].into_iter().enumerate() {
+        let settings = brokers.volume(broker).with_extension("yaml");
+        let mut file = serde_json::json!(weir_settings_file::Settings::open());
+        file["listeners"][0]["port"] = brokers.at[broker].client.port().into();
+        file["archive"] =
+            serde_json::json!({"url": format!("file://{}", folder.display()), "interval": "1s"});
+        fs::write(&settings, file.to_string()).unwrap();
+        let mut command = brokers.command(broker, &[0, 1, 2]);
+        command.arg("--settings").arg(settings);
+        brokers.start_logged(broker, command);
+    }
+    brokers.succeeds("topic create t --replicas 3 --partitions 3").await;
+    brokers.has_finding("and the cluster's archive is").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_no_other_has_among_its_peers_returns_at_another_address() {
     let mut brokers = Brokers::grown().await;
     brokers.at[2] = Addresses::free();
@@ -343,7 +401,11 @@ async fn brokers_that_have_each_accepted_a_loss_neither_fence_nor_join_each_othe
 
     brokers.running.remove(&0);
     brokers.running.insert(1, second);
-    fs::rename(brokers.volume(0).join("db"), brokers.folder.path().join("given-up")).unwrap();
+    let given_up = brokers.folder.path().join("given-up");
+    fs::rename(brokers.volume(0).join("db"), &given_up).unwrap();
+    let mut export = Command::new(programs().join("weir-broker"));
+    export.arg("export").arg(&given_up).arg(given_up.with_extension("backup"));
+    assert_eq!(run_command(&mut export, "").0, 0);
     brokers.start(0, &[0, 1, 2]);
     brokers.succeeds("cluster health").await;
     let records = brokers.succeeds("consume --topic t --until-end").await;

@@ -477,6 +477,8 @@ async fn a_rehearsal_calls_no_push_endpoint_until_it_is_kept() {
 
     let rehearsal = Site::standby(1, &buckets[1], &source).await;
     rehearsal.catches_up_with(&source).await;
+    let (code, _, error) = run(&rehearsal.cluster, &["backup", "-"], "");
+    assert!(code == 1 && error.contains("is a standby"), "{error}");
     rehearsal.promote(&source, "exact", None);
     rehearsal.serves().await;
 
@@ -486,6 +488,13 @@ async fn a_rehearsal_calls_no_push_endpoint_until_it_is_kept() {
         status.map(|status| status.push_refusal.contains("rehearsal"))
     };
     eventually_is("the rehearsal refuses", Some(true), is_withheld).await;
+    rehearsal.configure(json!({"standby": {"source": {"url": source.url}}}));
+    rehearsal.refuses_promotion("so it is no standby").await;
+    assert_eq!(is_withheld().await, Some(true));
+    rehearsal.promote(&source, "exact", Some(&source.id));
+    has_state(&rehearsal.client, ArchiveState::SourceNotFenced).await;
+    assert_eq!(is_withheld().await, Some(true));
+
     rehearsal.configure(json!({}));
     eventually_is("it is an ordinary cluster", Some(false), is_withheld).await;
 }

@@ -12,6 +12,9 @@ const FULL_TEXTS: [&str; 5] = [
     "Disk quota exceeded",
 ];
 
+/// How stores and file systems refuse a key.
+const DENIED_TEXTS: [&str; 3] = ["401 Unauthorized", "403 Forbidden", "Permission denied"];
+
 /// A failure to read or write the archive.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ArchiveError {
@@ -72,6 +75,11 @@ impl ArchiveError {
     /// Returns true if the store has refused an object for lack of space.
     pub(crate) fn is_full(&self) -> bool {
         matches!(self, Self::Bucket(text) if FULL_TEXTS.iter().any(|full| text.contains(full)))
+    }
+
+    /// Returns true if the store has answered, and refuses the credentials.
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, Self::Bucket(text) if DENIED_TEXTS.iter().any(|denied| text.contains(denied)))
     }
 
     /// Returns true if a retry cannot help, because an object is damaged or missing.

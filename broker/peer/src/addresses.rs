@@ -1,7 +1,7 @@
 //! The addresses at which this broker calls other members.
 
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::{Broker, MetadataState};
@@ -20,7 +20,16 @@ impl PeerAddresses {
     /// Lets the configured `peers` replace the `stored` addresses if they are newer, which they are if
     /// they know that this broker has moved. It may run on a copy of a volume, and the original cluster
     /// at the stored addresses would take it for its member.
-    pub(crate) fn begin(&self, me: &Broker, peers: &[(String, String)], stored: &MetadataState) {
+    ///
+    /// Returns the replaced addresses. The next start must get them as `left`, because the metadata
+    /// may no longer show the move.
+    pub(crate) fn begin(
+        &self,
+        me: &Broker,
+        peers: &[(String, String)],
+        stored: &MetadataState,
+        left: &BTreeSet<String>,
+    ) -> BTreeSet<String> {
         let configured = |name: &str| peers.iter().find(|(of, _)| of == name).map(|(_, at)| at);
         let has_moved = stored.broker_named(&me.name).is_some_and(|before| {
             before.peer_address != me.peer_address
@@ -28,19 +37,31 @@ impl PeerAddresses {
         });
 
         let replacement = |member: &Broker| {
-            let new = configured(&member.name).filter(|_| has_moved)?;
-            Some((BrokerId(member.id), (member.peer_address.clone(), new.clone())))
+            let old = &member.peer_address;
+            let new =
+                if member.name == me.name { &me.peer_address } else { configured(&member.name)? };
+            let is_left = !old.is_empty() && new != old && (has_moved || left.contains(old));
+            is_left.then(|| (BrokerId(member.id), (old.clone(), new.clone())))
         };
-        self.replaced.get_or_init(|| stored.brokers.values().filter_map(replacement).collect());
+        let all = stored.brokers.values().filter_map(replacement);
+        self.replaced.get_or_init(|| all.collect()).values().map(|(old, _)| old.clone()).collect()
     }
 
-    /// Returns the address of a member. One that names its stored address has not moved.
+    /// Returns the address of a member.
     pub(crate) fn of(&self, member: &Broker) -> String {
-        let replacement = self.replaced.get().and_then(|all| all.get(&BrokerId(member.id)));
-        let has_stayed = self.announced(BrokerId(member.id)).as_ref() == Some(&member.peer_address);
-        let current =
-            replacement.filter(|(stored, _)| *stored == member.peer_address && !has_stayed);
-        current.map_or(&member.peer_address, |(_, new)| new).clone()
+        self.replacement_of(member).unwrap_or(&member.peer_address).clone()
+    }
+
+    /// Returns true if the addresses in a member's entry may be those of its original.
+    pub fn is_outdated(&self, member: &Broker) -> bool {
+        self.replacement_of(member).is_some()
+    }
+
+    /// A member that names its stored address has not moved.
+    fn replacement_of(&self, member: &Broker) -> Option<&String> {
+        let (stored, new) = self.replaced.get()?.get(&BrokerId(member.id))?;
+        let has_stayed = self.announced(BrokerId(member.id)).as_ref() == Some(stored);
+        (*stored == member.peer_address && !has_stayed).then_some(new)
     }
 
     /// Takes the address that a member has named in its stream. One that has moved needs answers
@@ -61,14 +82,31 @@ impl PeerAddresses {
 mod tests {
     use super::*;
 
-    #[test]
-    fn an_outdated_peer_is_used_only_until_its_member_names_the_stored_address() {
-        let broker = |id: u64, address: &str| Broker {
+    fn broker(id: u64, address: &str) -> Broker {
+        Broker {
             id,
             name: format!("b{id}"),
             peer_address: address.to_owned(),
             ..Default::default()
-        };
+        }
+    }
+
+    #[test]
+    fn a_copy_that_has_recorded_its_own_address_still_avoids_the_original_of_another() {
+        let (me, other) = (broker(1, "copy-1"), broker(2, "live-2"));
+        let peers = [("b1".into(), "copy-1".into()), ("b2".into(), "copy-2".into())];
+        let mut stored = MetadataState::form("c", &[broker(1, "live-1"), other.clone()]);
+        let left = PeerAddresses::default().begin(&me, &peers, &stored, &BTreeSet::new());
+
+        stored.brokers.insert(1, me.clone());
+        let restarted = PeerAddresses::default();
+        assert_eq!(restarted.begin(&me, &peers, &stored, &left), ["live-2".to_owned()].into());
+        assert_eq!(restarted.of(&other), "copy-2");
+        assert!(restarted.is_outdated(&other) && !restarted.is_outdated(&me));
+    }
+
+    #[test]
+    fn an_outdated_peer_is_used_only_until_its_member_names_the_stored_address() {
         let (me, other) = (broker(1, "left"), broker(2, "right"));
         let mut stored = MetadataState::default();
         stored.brokers.insert(1, me);
@@ -76,7 +114,7 @@ mod tests {
 
         let addresses = PeerAddresses::default();
         let peers = [("b1".into(), "new".into()), ("b2".into(), "outdated".into())];
-        addresses.begin(&broker(1, "new"), &peers, &stored);
+        addresses.begin(&broker(1, "new"), &peers, &stored, &BTreeSet::new());
         assert_eq!(addresses.of(&other), "outdated");
 
         addresses.announce(BrokerId(2), "right", &stored);

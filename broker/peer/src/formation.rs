@@ -7,7 +7,7 @@ use crate::addresses::PeerAddresses;
 use crate::dial::{self, Target, hello};
 use crate::obstacle::{Obstacle, why_refused, why_silent};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 use tokio::sync::Notify;
 use weir_core::ids::BrokerId;
@@ -47,7 +47,8 @@ pub struct Formation {
     pub me: Broker,
     /// Connects to other brokers.
     pub dialer: Dialer,
-    pub(crate) addresses: PeerAddresses,
+    /// Corrects the addresses in the metadata.
+    pub addresses: PeerAddresses,
     peers: Vec<(String, String)>,
     /// id of the cluster that this broker is configured for; empty if none is configured or known
     expected: String,
@@ -108,14 +109,19 @@ impl Formation {
     }
 
     /// Compares the configured addresses with the metadata on the disk, before any member is called.
-    pub fn compare_addresses(&self, stored: &MetadataState) {
-        self.addresses.begin(&self.me, &self.peers, stored);
+    /// Returns the stored addresses that members have left; `left` are those of the last start.
+    pub fn compare_addresses(
+        &self,
+        stored: &MetadataState,
+        left: &BTreeSet<String>,
+    ) -> BTreeSet<String> {
         if self.others().is_empty() && stored.brokers.len() > 1 {
             tracing::warn!(
                 "this member has no --peers; without them, it is not rebuilt after damage, and forms \
                  another cluster on an empty disk"
             );
         }
+        self.addresses.begin(&self.me, &self.peers, stored, left)
     }
 
     /// Current identity.
@@ -222,6 +228,10 @@ impl Formation {
             for (name, address) in others.iter().cloned() {
                 let target = Target::named(&name, &address);
                 match hello(&self.dialer, target, &self.me.name, &now.cluster_id).await {
+                    // It would get the id of another broker.
+                    Ok(hello) if hello.name != name && !hello.active => {
+                        silent.push(format!("{name} at {address}: {} answers there", hello.name));
+                    }
                     Ok(hello) => answers.push(Answer { name, address, hello }),
                     Err(error) => silent.push(why_silent(&name, &address, &error)),
                 }

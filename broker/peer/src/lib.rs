@@ -4,6 +4,7 @@
 pub mod addresses;
 pub mod data_loss;
 pub mod dial;
+pub mod doubles;
 pub mod formation;
 pub mod forwarding;
 pub mod introductions;

@@ -3,12 +3,14 @@
 //! that member.
 
 use crate::dial::{self, Target};
+use crate::doubles::Doubles;
 use crate::formation::Formation;
 use crate::introductions::{Introductions, members};
 use crate::peers::Arrivals;
 use crate::remote::RemoteBrokers;
 use prost::Message as _;
 use std::ops::Deref;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
@@ -49,6 +51,8 @@ pub struct PeerContext {
     pub introductions: Arc<Introductions>,
     /// What has arrived on the streams of other brokers.
     pub arrivals: Arc<Arrivals>,
+    /// Which of these streams are alive.
+    pub doubles: Arc<Doubles>,
     /// Connections to other brokers.
     pub remote: Arc<RemoteBrokers>,
     /// Inboxes of requesters.
@@ -221,6 +225,19 @@ async fn check_member(context: &PeerContext, caller: &Caller, from: BrokerId) ->
     Err(Error::new(kind, format!("broker {from} is not a member of the cluster")))
 }
 
+/// Refuses a second process with the id of a member.
+async fn check_single(context: &PeerContext, from: BrokerId, address: &str) -> Result<(), Error> {
+    let Some(member) = context.view.metadata().broker(from).cloned() else { return Ok(()) };
+    if !context.doubles.is_double(&member, address).await {
+        return Ok(());
+    }
+
+    let Broker { name, peer_address, .. } = member;
+    let text =
+        format!("{name} runs at {peer_address}, so the data at {address} is a copy of its volume");
+    Err(Error::new(ErrorKind::NotAPeer, text))
+}
+
 /// The view, or the metadata just after a start, may lack a broker that has joined.
 async fn is_core_outgrown_by(context: &PeerContext, caller: BrokerId) -> bool {
     let check = move |node: &Node| {
@@ -239,7 +256,9 @@ async fn receive_frames(
     frames: &mut Streaming<v1::PeerFrame>,
 ) -> Result<bool, Status> {
     let mut incarnation = first.hello.as_ref().map_or(0, |hello| hello.incarnation);
+    let received = context.doubles.counter(from, &first.peer_address);
     while let Some(mut frame) = frames.message().await? {
+        received.fetch_add(1, Ordering::Relaxed);
         if frame.hello.is_some() {
             let again = Error::new(
                 ErrorKind::InvalidHello,
@@ -408,6 +427,7 @@ impl Peer for PeerService {
         let from = self.named(first.hello.clone()).or_status()?;
         // the end of an impostor's stream must not cause elections
         check_member(&context, &caller, from).await.or_status()?;
+        check_single(&context, from, &first.peer_address).await.or_status()?;
         self.formation.addresses.announce(from, &first.peer_address, &context.view.metadata());
         let received = receive_frames(&context, &caller, from, &first, &mut frames).await;
         if !matches!(received, Ok(true)) {

@@ -12,6 +12,7 @@ use crate::output;
 use anyhow::Context as _;
 use futures::future::BoxFuture;
 use rustix::fs::Access;
+use std::collections::BTreeSet;
 use std::fs::DirBuilder;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -47,6 +48,8 @@ const REMOVED: &str = "removed";
 const WHY_RENAMED: &str = "rename-reason";
 /// File in a store that is from before its cluster has grown from one broker.
 const OUTGROWN: &str = "outgrown";
+/// File in a store with the peer addresses that its metadata still has of members that have moved.
+const LEFT_ADDRESSES: &str = "left-addresses";
 /// File that keeps disk space free for small writes.
 pub(crate) const RESERVE: &str = "reserve";
 
@@ -67,11 +70,11 @@ pub fn database(data: &Path) -> PathBuf {
     data.join("db")
 }
 
-/// Returns the data folder, given that or one of its renamed stores.
+/// Returns the data folder, given that or a store in it.
 pub(crate) fn containing(path: &Path) -> &Path {
     let is_renamed =
         path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(RENAMED));
-    path.parent().filter(|_| is_renamed).unwrap_or(path)
+    path.parent().filter(|_| is_renamed || path.join("CURRENT").is_file()).unwrap_or(path)
 }
 
 fn has_mode(path: &Path, bits: u32) -> bool {
@@ -269,6 +272,22 @@ pub(crate) fn is_outgrown(data: &Path) -> bool {
         marker.display()
     );
     true
+}
+
+/// Replaces the addresses that members have left by the result of `update`.
+pub(crate) fn update_left_addresses(
+    data: &Path,
+    update: impl FnOnce(&BTreeSet<String>) -> BTreeSet<String>,
+) -> std::io::Result<()> {
+    let file = database(data).join(LEFT_ADDRESSES);
+    let text = std::fs::read_to_string(&file).unwrap_or_default();
+    let known = text.split_whitespace().map(str::to_owned).collect();
+
+    match update(&known) {
+        left if left == known => Ok(()),
+        left if left.is_empty() => std::fs::remove_file(file),
+        left => write_synced(&file, &Vec::from_iter(left).join("\n")),
+    }
 }
 
 /// Returns whether other brokers can replace everything in this broker's store.

@@ -196,6 +196,7 @@ async fn open_and_serve(config: Config, budget: Budget) -> anyhow::Result<Runnin
         engine: engine.clone(),
         introductions,
         arrivals: Arc::default(),
+        doubles: Arc::default(),
         remote,
     });
     let registration =
@@ -318,7 +319,10 @@ async fn start_core(
     shards[FIRST_SHARD].set_peers(formation.others().iter().map(|(name, _)| name.as_str()));
     let stored = shards[FIRST_SHARD].metadata().clone();
     identity::check_name(formation, &stored, &config.data)?;
-    formation.compare_addresses(&stored);
+    data_dir::update_left_addresses(&config.data, |left| {
+        formation.compare_addresses(&stored, left)
+    })
+    .with_context(|| format!("cannot write to {}", config.data.display()))?;
     identity::check_history(formation, &stored, &config.data).await?;
 
     let core = &shards[FIRST_SHARD];
@@ -331,6 +335,8 @@ async fn start_core(
     let report_damage = Arc::new(move |group, error| to_driver.report_damage(group, error));
     let view = Arc::new(BrokerView::new(broker, store.clone(), report_damage, clock, not_opened));
     view.set_startup(Some(core.startup()), None);
+    let addresses = formation.addresses.clone();
+    view.hide_addresses_if(Box::new(move |member| addresses.is_outdated(member)));
     if core.metadata().brokers.len() == 1 {
         tracing::info!(
             "a cluster of one broker cannot detect that its volume was rolled back to an older copy"

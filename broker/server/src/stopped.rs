@@ -17,7 +17,7 @@ pub(crate) struct StoppedFolder {
 
 impl StoppedFolder {
     /// Fails if a broker uses the folder, or if it has no store that this program can read. The
-    /// folder may also be a renamed store.
+    /// folder may also be a renamed or moved store.
     pub(crate) fn open(folder: &Path) -> anyhow::Result<Self> {
         weir_store::processor::check().map_err(anyhow::Error::msg)?;
         let data = data_dir::containing(folder);

@@ -179,7 +179,12 @@ mod tests {
     #[test]
     fn a_promoted_cluster_shows_its_point_and_its_progress() {
         let point = Some(v1::ArchivePoint { number: 7, time_ms: 5_000 });
-        let recovery = Some(v1::ArchiveRecovery { point, partitions: 9, recovered_partitions: 4 });
+        let recovery = Some(v1::ArchiveRecovery {
+            point,
+            partitions: 9,
+            recovered_partitions: 4,
+            missed_point: 0,
+        });
         let mut survey = Survey::default();
         survey.metadata.archive = Some(v1::ArchiveStatus { recovery, ..Default::default() });
 

@@ -7086,9 +7086,11 @@ type DescribeResponse struct {
 	// Id of the broker's cluster. Empty before version 0.4.0, and for a caller without any grant.
 	ClusterId string `protobuf:"bytes,7,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// At most eight. Only administrators see them.
-	StrayBrokers  []*StrayBroker `protobuf:"bytes,8,rep,name=stray_brokers,json=strayBrokers,proto3" json:"stray_brokers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StrayBrokers []*StrayBroker `protobuf:"bytes,8,rep,name=stray_brokers,json=strayBrokers,proto3" json:"stray_brokers,omitempty"`
+	// Size of the stores that the broker has renamed and keeps, in bytes. Only administrators see it.
+	RenamedStoreBytes uint64 `protobuf:"varint,9,opt,name=renamed_store_bytes,json=renamedStoreBytes,proto3" json:"renamed_store_bytes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DescribeResponse) Reset() {
@@ -7175,6 +7177,13 @@ func (x *DescribeResponse) GetStrayBrokers() []*StrayBroker {
 		return x.StrayBrokers
 	}
 	return nil
+}
+
+func (x *DescribeResponse) GetRenamedStoreBytes() uint64 {
+	if x != nil {
+		return x.RenamedStoreBytes
+	}
+	return 0
 }
 
 // A broker that is among the configured peers or the lost members of a cluster, and serves clients
@@ -8142,8 +8151,10 @@ type ArchiveRecovery struct {
 	Partitions uint32 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// Those of them that have had a leader since.
 	RecoveredPartitions uint32 `protobuf:"varint,3,opt,name=recovered_partitions,json=recoveredPartitions,proto3" json:"recovered_partitions,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The last point of the replaced cluster, if that has turned out to be much later; otherwise 0.
+	MissedPoint   uint64 `protobuf:"varint,4,opt,name=missed_point,json=missedPoint,proto3" json:"missed_point,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ArchiveRecovery) Reset() {
@@ -8193,6 +8204,13 @@ func (x *ArchiveRecovery) GetPartitions() uint32 {
 func (x *ArchiveRecovery) GetRecoveredPartitions() uint32 {
 	if x != nil {
 		return x.RecoveredPartitions
+	}
+	return 0
+}
+
+func (x *ArchiveRecovery) GetMissedPoint() uint64 {
+	if x != nil {
+		return x.MissedPoint
 	}
 	return 0
 }
@@ -16428,7 +16446,7 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x06topics\x18\x01 \x03(\tR\x06topics\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\x12%\n" +
-	"\x0eonly_unhealthy\x18\x03 \x01(\bR\ronlyUnhealthy\"\xf9\x02\n" +
+	"\x0eonly_unhealthy\x18\x03 \x01(\bR\ronlyUnhealthy\"\xa9\x03\n" +
 	"\x10DescribeResponse\x12\x16\n" +
 	"\x06broker\x18\x01 \x01(\x04R\x06broker\x128\n" +
 	"\n" +
@@ -16440,7 +16458,8 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x13diverged_partitions\x18\x06 \x01(\rR\x12divergedPartitions\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\a \x01(\tR\tclusterId\x129\n" +
-	"\rstray_brokers\x18\b \x03(\v2\x14.weir.v1.StrayBrokerR\fstrayBrokersB\x11\n" +
+	"\rstray_brokers\x18\b \x03(\v2\x14.weir.v1.StrayBrokerR\fstrayBrokers\x12.\n" +
+	"\x13renamed_store_bytes\x18\t \x01(\x04R\x11renamedStoreBytesB\x11\n" +
 	"\x0f_healthy_digest\"@\n" +
 	"\vStrayBroker\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
@@ -16548,13 +16567,14 @@ const file_weir_v1_weir_proto_rawDesc = "" +
 	"\x04role\x18\x06 \x01(\x0e2\x14.weir.v1.ArchiveRoleR\x04role\x12*\n" +
 	"\x11source_cluster_id\x18\a \x01(\tR\x0fsourceClusterId\x12\x19\n" +
 	"\bis_final\x18\b \x01(\bR\aisFinal\x124\n" +
-	"\brecovery\x18\t \x01(\v2\x18.weir.v1.ArchiveRecoveryR\brecovery\"\x91\x01\n" +
+	"\brecovery\x18\t \x01(\v2\x18.weir.v1.ArchiveRecoveryR\brecovery\"\xb4\x01\n" +
 	"\x0fArchiveRecovery\x12+\n" +
 	"\x05point\x18\x01 \x01(\v2\x15.weir.v1.ArchivePointR\x05point\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x01(\rR\n" +
 	"partitions\x121\n" +
-	"\x14recovered_partitions\x18\x03 \x01(\rR\x13recoveredPartitions\"?\n" +
+	"\x14recovered_partitions\x18\x03 \x01(\rR\x13recoveredPartitions\x12!\n" +
+	"\fmissed_point\x18\x04 \x01(\x04R\vmissedPoint\"?\n" +
 	"\fArchivePoint\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x04R\x06timeMs\"\x91\x02\n" +

@@ -30,11 +30,15 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
     let brokers = survey.metadata.brokers.iter().filter(|b| !survey.strays.contains_key(&b.name));
     let mut all: Vec<_> = brokers.filter_map(|b| of_broker(survey, b, has_stopped)).collect();
     all.extend(survey.strays.iter().map(|(name, cluster_id)| of_stray(survey, name, cluster_id)));
+    all.extend(
+        survey.metadata.brokers.iter().filter_map(|broker| of_earlier_stores(survey, broker)),
+    );
     all.extend(of_metadata(survey, metadata_group));
     all.extend(of_voters(survey, metadata_group));
     all.extend(of_partitions(survey));
     all.extend(of_settings(survey));
     all.extend(of_archive(survey));
+    all.extend(of_promotion(&survey.metadata));
     all.extend(of_demotion(&survey.metadata));
     all.extend(of_restore(&survey.metadata));
     all.extend(of_versions(&survey.metadata));
@@ -84,6 +88,12 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             &format!("it does not answer at {address}: {error}"),
             "delete no volume; start it, or see what it waits for in its log or, on Kubernetes, in `kubectl weir status`",
         ),
+        ("active", None) if !survey.answers(*id) => found(
+            missing,
+            "BrokerDown",
+            "it has not announced an address since the cluster was formed or moved",
+            "start it at its address in --peers, or see what it waits for in its log",
+        ),
         _ if survey.diverged.contains(id) => found(
             Severity::Critical,
             "CommittedLogLost",
@@ -91,10 +101,10 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             "delete no volume, and see WeirCommittedLogLost in the runbook; its log names the partition",
         ),
         _ if survey.metadata.full_brokers.contains(id) => found(
-            Severity::Critical,
+            if refuses_publishes(survey) { Severity::Critical } else { Severity::Warning },
             "DiskFull",
             "its disk is full, so it takes no new records",
-            "enlarge the volume, or delete records with `weir topic trim` or `weir topic delete`",
+            "remove other files, enlarge the volume, or delete records with `weir topic trim` or `weir topic delete`",
         ),
         _ if survey.metadata.damaged_brokers.contains(id) => found(
             Severity::Critical,
@@ -109,6 +119,28 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             &format!("wait, or keep it with `weir cluster drain {name} --cancel`"),
         ),
         _ => return None,
+    })
+}
+
+/// Returns true if some group has no majority of brokers that answer and have space.
+fn refuses_publishes(survey: &Survey) -> bool {
+    let has_space = |id: &&u64| !survey.metadata.full_brokers.contains(id) && survey.answers(**id);
+    let mut groups = survey.assignments().chain(&survey.metadata.metadata_group);
+    groups.any(|group| 2 * group.replicas.iter().filter(has_space).count() <= group.replicas.len())
+}
+
+/// Such stores matter only while their broker needs space.
+fn of_earlier_stores(survey: &Survey, broker: &v1::Broker) -> Option<Finding> {
+    let mebibytes = survey.renamed_bytes.get(&broker.id)?.div_ceil(1 << 20);
+    let is_predecessor = |other: &v1::Broker| other.name == broker.name && other.phase == "lost";
+    let is_rebuilt = survey.metadata.brokers.iter().any(is_predecessor);
+
+    (is_rebuilt || survey.metadata.full_brokers.contains(&broker.id)).then(|| Finding {
+        severity: Severity::Note,
+        reason: "EarlierStore",
+        subject: Subject::Broker(broker.name.clone()),
+        cause: format!("its folders db.renamed-N take {mebibytes} MiB of its disk"),
+        remedy: "if it lacks space, move them to another disk; delete them once no partition misses records".to_owned(),
     })
 }
 
@@ -337,6 +369,18 @@ fn of_archive(survey: &Survey) -> Option<Finding> {
 
     let cause = format!("its archive {}: {}", archive.url, archive.message);
     Some(Finding { severity, reason, subject: Subject::Cluster, cause, remedy })
+}
+
+fn of_promotion(metadata: &v1::GetMetadataResponse) -> Option<Finding> {
+    let recovery = metadata.archive.as_ref()?.recovery.filter(|at| at.missed_point > 0)?;
+    let (promoted, missed) = (recovery.point?.number, recovery.missed_point);
+    Some(Finding {
+        severity: Severity::Warning,
+        reason: "RecordsLeftBehind",
+        subject: Subject::Cluster,
+        cause: format!("it continues point {promoted}, and the replaced cluster went on to point {missed}"),
+        remedy: "save the later records with `weir restore --archive` of the source and `--as`, and then remove the section standby".to_owned(),
+    })
 }
 
 fn of_demotion(metadata: &v1::GetMetadataResponse) -> Option<Finding> {

@@ -18,6 +18,8 @@ pub struct Survey {
     pub diverged: BTreeSet<u64>,
     /// Brokers that serve without this cluster, by name, with the id of the one that they serve.
     pub strays: BTreeMap<String, String>,
+    /// Size of the earlier stores on the disk of each broker that has some, by id.
+    pub renamed_bytes: BTreeMap<u64, u64>,
     /// Reports of the leaders, by Raft group. Only administrators see that of the metadata.
     pub partitions: BTreeMap<u64, v1::PartitionStatus>,
     /// Report of the controller, if it has answered. Only administrators see it.
@@ -90,6 +92,9 @@ impl Survey {
         }
         if answer.diverged_partitions > 0 {
             self.diverged.insert(answer.broker);
+        }
+        if answer.renamed_store_bytes > 0 {
+            self.renamed_bytes.insert(answer.broker, answer.renamed_store_bytes);
         }
         self.strays.extend(answer.stray_brokers.into_iter().map(|at| (at.name, at.cluster_id)));
         for status in answer.partitions {

@@ -149,6 +149,20 @@ fn each_fault_of_brokers_and_partitions_is_found_and_its_cause_comes_first() {
         (|s| s.strays = [("b".into(), s.metadata.cluster_id.clone())].into(), "TwoHistories"),
         (|s| s.strays = [("b".into(), "another".into())].into(), "StrayBroker"),
         (|s| s.metadata.full_brokers = vec![2], "DiskFull"),
+        (|s| s.renamed_bytes = [(2, 1)].into(), ""),
+        (
+            |s| (s.metadata.full_brokers, s.renamed_bytes) = (vec![2], [(2, 1)].into()),
+            "DiskFull EarlierStore",
+        ),
+        (
+            |s| {
+                report_archive(s, v1::ArchiveState::Current);
+                let recovery =
+                    s.metadata.archive.as_mut().unwrap().recovery.insert(Default::default());
+                (recovery.point, recovery.missed_point) = (Some(Default::default()), 9);
+            },
+            "RecordsLeftBehind",
+        ),
         (|s| s.metadata.damaged_brokers = vec![2], "StoreDamaged"),
         (|s| s.reload_errors = [1, 2].map(|id| (id, "invalid".into())).into(), "ReloadFailed"),
         (|s| report_archive(s, v1::ArchiveState::Current), ""),

@@ -30,7 +30,7 @@ pub struct EngineSettings {
     pub archive_url: Option<String>,
     /// Whether the file has the section `standby`.
     pub is_standby: bool,
-    /// Whether that section asks for a promotion that leaves the source running.
+    /// Whether that section names no cluster to replace, so that its source keeps running.
     pub is_rehearsal: bool,
 }
 

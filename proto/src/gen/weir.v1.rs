@@ -1418,6 +1418,9 @@ pub struct DescribeResponse {
     /// At most eight. Only administrators see them.
     #[prost(message, repeated, tag = "8")]
     pub stray_brokers: ::prost::alloc::vec::Vec<StrayBroker>,
+    /// Size of the stores that the broker has renamed and keeps, in bytes. Only administrators see it.
+    #[prost(uint64, tag = "9")]
+    pub renamed_store_bytes: u64,
 }
 /// A broker that is among the configured peers or the lost members of a cluster, and serves clients
 /// without it.
@@ -1694,6 +1697,9 @@ pub struct ArchiveRecovery {
     /// Those of them that have had a leader since.
     #[prost(uint32, tag = "3")]
     pub recovered_partitions: u32,
+    /// The last point of the replaced cluster, if that has turned out to be much later; otherwise 0.
+    #[prost(uint64, tag = "4")]
+    pub missed_point: u64,
 }
 /// A state of the whole cluster that the archive holds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -208,6 +208,9 @@ impl Archiver {
 
         if !listed.offsets.is_empty() {
             self.confirm_archive(archive).await?;
+            if removal == Removal::Cut {
+                self.check_points(archive).await?;
+            }
         }
 
         self.shared.lock().checks.damaged.remove(&group);

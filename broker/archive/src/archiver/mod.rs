@@ -42,7 +42,7 @@ pub use host::{Event, Host, ObjectKind};
 pub use standby::{Promotion, Standby};
 pub use status::{Recovery, Role, State, Status};
 
-use crate::format::{ObjectWriter, Point};
+use crate::format::{ObjectWriter, Point, point_key};
 use crate::{Archive, ArchiveError};
 use bytes::Bytes;
 use messages::{Question, QuestionKind, Reply, ReplyKind};
@@ -52,7 +52,9 @@ use std::sync::Arc;
 use weir_core::archive::ArchiveLimits;
 use weir_core::archive::points::{CallId, ClosingId, PointLimits, Request};
 use weir_core::ids::{BrokerId, RaftGroupId};
+use weir_core::machine::metadata::state::ArchiveClaim;
 use weir_core::node::Node;
+use weir_core::shards::FIRST_SHARD;
 
 /// Limit of the journals that stay in memory while many groups are read.
 const JOURNAL_CACHE_BYTES: u64 = 32 << 20;
@@ -110,6 +112,8 @@ struct Shared {
     pause_limits: Option<PointLimits>,
     /// Why the cluster that this one has replaced may not know that.
     unfenced: Option<String>,
+    /// Its last point, if that has turned out to be much later than the promoted one.
+    missed_point: Option<u64>,
     /// Token of the claim whose archive this broker has marked as left.
     marked_token: Option<u64>,
     /// The newest point after an accepted loss, and the monotonic time at which it was found.
@@ -283,14 +287,42 @@ impl Archiver {
     /// Fails unless this broker's URL leads to the archive with this id.
     async fn check_archive(&self, archive: u64) -> Result<(), ArchiveError> {
         if self.shared.lock().seen_archive == archive {
-            return Ok(());
+            return self.check_url(archive).await.map(drop);
         }
         self.confirm_archive(archive).await
+    }
+
+    /// Refuses a copy of the archive, which has the same id. Returns the claim.
+    async fn check_url(&self, archive: u64) -> Result<Option<ArchiveClaim>, ArchiveError> {
+        let claim = move |node: &mut Node| node.metadata().claim_to(archive).cloned();
+        match self.host.in_shard(FIRST_SHARD, claim).await? {
+            Some(ArchiveClaim { url, .. }) if url != self.settings.url => {
+                self.shared.lock().seen_archive = 0;
+                Err(ArchiveError::Unsuitable(format!(
+                    "its url is {}, and the cluster's archive is {url}; give all brokers the same url",
+                    self.settings.url
+                )))
+            }
+            claim => Ok(claim),
+        }
+    }
+
+    /// Refuses a bucket that lacks the newest points. A copy may be behind the same URL, such as at
+    /// another endpoint.
+    async fn check_points(&self, archive: u64) -> Result<(), ArchiveError> {
+        let claimed = self.check_url(archive).await?.map_or(0, |claim| claim.number);
+        for number in [claimed.saturating_sub(1), claimed] {
+            if self.archive.has(&point_key(number)).await? {
+                return Ok(());
+            }
+        }
+        Err(ArchiveError::Interrupted(format!("the bucket lacks point {claimed} here")))
     }
 
     /// As [`Self::check_archive`], but it reads the root in any case: the URL may lead elsewhere by
     /// now, such as after another folder was mounted.
     async fn confirm_archive(&self, archive: u64) -> Result<(), ArchiveError> {
+        self.check_url(archive).await?;
         let seen = self.archive.root().await?.map_or(0, |root| root.id);
         self.shared.lock().seen_archive = seen;
         if seen != archive {

@@ -173,6 +173,13 @@ impl Archiver {
 
         // The last claim may have no point.
         let lack = match &newest.point {
+            _ if claim.is_fenced && newest.number + 1 < claim.number => {
+                return Err(ArchiveError::Unsuitable(format!(
+                    "this copy of {} lacks the last points of this cluster; if they are swept, remove \
+                     archive, run weir topic recall for each topic, and then set an empty url",
+                    claim.url
+                )));
+            }
             _ if newest.number + 1 < claim.number => "its last points are missing".to_owned(),
             None => return Ok(()),
             Some(point) => match self.find_all_segments(point).await {

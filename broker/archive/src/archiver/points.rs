@@ -3,7 +3,7 @@
 use super::host::Office;
 use super::messages::{GroupOrder, JournalOrder, Journaled, Obstacle, QuestionKind, ReplyKind};
 use super::ownership::Newest;
-use super::standby::Following;
+use super::standby::{Following, Standby};
 use super::status::{Recovery, Role, Tracker};
 use super::{Archiver, Event, ObjectKind};
 use crate::ArchiveError;
@@ -77,7 +77,10 @@ impl Archiver {
                 continue;
             }
 
-            let is_refused = self.standby.is_some() && office.meta.recovery.is_none();
+            // A promoted cluster follows nothing, also if its settings no longer ask for the promotion.
+            let is_ignored =
+                |at: &Standby| office.meta.recovery.is_none() || at.promotion.is_none();
+            let is_refused = self.standby.as_ref().is_some_and(is_ignored);
             if let Some(tracker) = &mut self.shared.lock().status {
                 tracker.ignores_standby = is_refused;
             }

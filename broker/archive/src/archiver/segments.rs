@@ -286,7 +286,7 @@ impl Archiver {
 
     pub(super) async fn check_claim(&self) -> Result<(), ArchiveError> {
         let claim = self.host.in_shard(FIRST_SHARD, |node| node.metadata().archive().cloned());
-        match claim.await?.filter(|claim| claim.url == self.settings.url) {
+        match claim.await? {
             Some(claim) => self.check_archive(claim.archive).await,
             None => Ok(()),
         }

@@ -9,8 +9,9 @@ use crate::format::{
     GroupRecord, ObjectWriter, Point, ROOT, Root, copies_key, point_key, standby_key,
 };
 use crate::{Archive, ArchiveError};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
-use weir_core::ids::METADATA_GROUP;
+use weir_core::ids::{METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::shards::FIRST_SHARD;
 
@@ -30,6 +31,8 @@ const EXACT_INTERVALS_MAX: u64 = 6;
 const GENERATION_GAP: u64 = 1_000_000;
 /// Time for which a promotion waits for a source that fails, unless [`EXACT_INTERVALS_MAX`] are shorter.
 const SOURCE_PATIENCE_MS: u64 = 30_000;
+/// Limit of the groups that are read at one time.
+const GROUPS_MAX: usize = 16;
 /// Time between two attempts to fence a source that was away during the promotion.
 const FENCE_RETRY_MS: u64 = 2_000;
 
@@ -115,6 +118,12 @@ fn no_point() -> ArchiveError {
     ArchiveError::Interrupted("the source has no point; check its url".to_owned())
 }
 
+/// Returns the number of the copy that a promotion would choose without its source.
+fn newest_copy(standby: &Standby, own: &Point) -> u64 {
+    let exact = own.newest_exact.filter(|_| standby.promotion == Some(Promotion::Exact));
+    exact.map_or(own.number, |exact| exact.number)
+}
+
 /// Returns true for a point of this cluster that no fence has ended.
 fn is_created_by(point: &Point, meta: &MetadataState) -> bool {
     point.cluster_id == meta.cluster_id && point.replaced_by.is_empty()
@@ -187,6 +196,7 @@ impl Archiver {
         // The replaced cluster may write to this very bucket, and looks only for its next number.
         if may_be_shared && standby.source.is_some() && newest.replaced_by.is_empty() {
             self.check_point(meta, &chosen).await?;
+            self.check_groups(&chosen).await?;
             known.own = self.fence(&self.archive, meta, &known.own).await?.into();
         }
 
@@ -204,6 +214,23 @@ impl Archiver {
     async fn check_point(&self, meta: &MetadataState, point: &Point) -> Result<(), ArchiveError> {
         let recovered = self.read_source(meta, point).await?;
         self.check_recovery(meta, &recovered, point)
+    }
+
+    /// Refuses a point whose journals are damaged. After a fence, no cluster would serve.
+    async fn check_groups(&self, point: &Point) -> Result<(), ArchiveError> {
+        let reader = &self.bulk_reader();
+        let read = |(id, record): (u64, GroupRecord)| async move {
+            self.read_group(reader, RaftGroupId(id), &record).await.map(drop)
+        };
+
+        let all = stream::iter(point.groups.clone()).map(read).buffer_unordered(GROUPS_MAX);
+        match all.try_collect().await {
+            Err(error) if error.is_damage() => Err(refused(format!(
+                "point {} cannot be promoted: {error}; name one that passes weir archive verify",
+                point.number
+            ))),
+            checked => checked,
+        }
     }
 
     async fn finish_promotion(&self, own: &Point) -> Result<Option<u64>, ArchiveError> {
@@ -230,10 +257,20 @@ impl Archiver {
         let may_do_without = standby.source.is_some()
             && standby.promotion.is_some_and(|promotion| promotion != Promotion::Final)
             && known.own.point.as_ref().is_some_and(is_named);
+        let is_numbered = matches!(standby.promotion, Some(Promotion::Point(_)));
 
         let source = standby.source.as_ref().unwrap_or(&self.archive);
         known.source = match self.find_newest(source, &known.source).await {
             Ok(Newest { point: None, .. }) if may_do_without => return Ok(()),
+            // A store that refuses a key is not lost, and neither may its cluster be.
+            Err(error) if may_do_without && error.is_denied() && !is_numbered => {
+                let own = known.own.point.as_deref().expect("it names the cluster");
+                return Err(refused(format!(
+                    "the source may have later points; correct its credentials, or promote {} to \
+                     give these up: {error}",
+                    newest_copy(standby, own)
+                )));
+            }
             Err(ArchiveError::Bucket(why)) if may_do_without => {
                 return self.give_source_up(known, &why);
             }
@@ -278,13 +315,12 @@ impl Archiver {
             return Ok(());
         }
 
-        let exact = own.newest_exact.filter(|_| standby.promotion == Some(Promotion::Exact));
         Err(refused(format!(
             "the newest copy is {} s older than point {} of the source; promote {} to give up what \
              is newer, or repair the source: {damage}",
             behind_ms / 1_000,
             newest.number,
-            exact.map_or(own.number, |exact| exact.number),
+            newest_copy(standby, own),
         )))
     }
 
@@ -348,6 +384,8 @@ impl Archiver {
         } else if promotion == Promotion::Final {
             // The demoted cluster can still upload what is missing.
             self.find_all_segments(&chosen).await?;
+        } else {
+            self.check_groups(&chosen).await?;
         }
         self.check_point(meta, &chosen).await?;
 
@@ -397,13 +435,7 @@ impl Archiver {
     ) -> Result<Point, ArchiveError> {
         let chosen = choose_in(archive, promotion, newest).await?;
         let behind_ms = newest.time_ms.saturating_sub(chosen.time_ms);
-        let is_behind = |(id, record): (&u64, &GroupRecord)| {
-            let earlier = chosen.groups.get(id).map(|record| record.chain.index);
-            *id != METADATA_GROUP.0 && earlier != Some(record.chain.index)
-        };
-
-        let is_old = behind_ms > EXACT_INTERVALS_MAX * self.settings.interval_ms;
-        if promotion == Promotion::Exact && is_old && newest.groups.iter().any(is_behind) {
+        if promotion == Promotion::Exact && self.lacks_much(&chosen, newest) {
             return Err(refused(format!(
                 "the newest exact point {exact} is {} s older than point {}; promote {exact} to give \
                  up what is newer, or latest to keep it, perhaps with transactions in part",
@@ -413,6 +445,18 @@ impl Archiver {
             )));
         }
         Ok(chosen)
+    }
+
+    /// Returns true if a point is much older than a `later` one, and lacks some of its records.
+    fn lacks_much(&self, point: &Point, later: &Point) -> bool {
+        let is_behind = |(id, record): (&u64, &GroupRecord)| {
+            let earlier = point.groups.get(id).map(|record| record.chain.index);
+            *id != METADATA_GROUP.0 && earlier != Some(record.chain.index)
+        };
+
+        let behind_ms = later.time_ms.saturating_sub(point.time_ms);
+        behind_ms > EXACT_INTERVALS_MAX * self.settings.interval_ms
+            && later.groups.iter().any(is_behind)
     }
 
     /// Refuses an own bucket whose points are not the source's, because a copy would fence the
@@ -587,14 +631,6 @@ impl Archiver {
                     )));
                 }
                 self.fence(source, &meta, &newest).await?;
-                if last.number > first.parent {
-                    let text = format!(
-                        "this cluster continues point {}, and the source has points up to {}; save \
-                         their records with weir restore --archive and --as",
-                        first.parent, last.number
-                    );
-                    self.host.report(Event::Failed("continue the newest point", refused(text)));
-                }
             }
             owner => {
                 return Err(refused(format!(
@@ -603,7 +639,22 @@ impl Archiver {
                 )));
             }
         }
+        if last.cluster_id == replaced && !matches!(standby.promotion, Some(Promotion::Point(_))) {
+            self.note_missed_point(recovery.point, last).await?;
+        }
         check_can_fence(source, replaced).await.map(|()| true)
+    }
+
+    /// Lets the status say if the source has gone on long after the promoted point. `first` is the
+    /// number of this cluster's first point, and `last` the source's last one, or its fence.
+    async fn note_missed_point(&self, first: u64, last: &Point) -> Result<(), ArchiveError> {
+        let Some(first) = self.archive.find_point(first).await? else { return Ok(()) };
+        let promoted = self.archive.find_point(first.parent).await?;
+        if self.lacks_much(promoted.as_ref().unwrap_or(&first), last) {
+            let number = if last.replaced_by.is_empty() { last.number } else { last.parent };
+            self.shared.lock().missed_point = Some(number);
+        }
+        Ok(())
     }
 }
 
@@ -664,6 +715,9 @@ async fn choose_in(
 
     let point = archive.find_point(number).await?.filter(|_| number >= newest.horizon);
     point.ok_or_else(|| {
-        refused(format!("the archive at this url lacks point {number}; see weir archive points"))
+        refused(format!(
+            "the archive at this url lacks point {number}; see weir archive points, or give a \
+             standby an empty url to copy it from its source"
+        ))
     })
 }

@@ -86,6 +86,8 @@ pub struct Status {
     pub source_cluster_id: String,
     /// `None` unless the cluster is promoted, or is about to be.
     pub recovery: Option<Recovery>,
+    /// The last point of the replaced cluster, if that has turned out to be much later.
+    pub missed_point: Option<u64>,
     /// Monotonic time at which this controller has begun, ms.
     pub since_ms: u64,
 }
@@ -232,7 +234,7 @@ impl Archiver {
             }
             (None, State::Current | State::ArchiveInUse) if tracker.ignores_standby => {
                 let text = "the cluster has had topics, so it is no standby; remove that section, \
-                            or begin with empty volumes";
+                            or begin with empty volumes and an empty url";
                 (State::PromotionRefused, text.to_owned())
             }
             _ => (state, message),
@@ -252,6 +254,7 @@ impl Archiver {
             is_final,
             source_cluster_id,
             recovery: tracker.recovery,
+            missed_point: shared.missed_point,
             since_ms,
         })
     }

@@ -107,6 +107,11 @@ impl ClusterView<'_> {
         self.meta.brokers.values().filter(|_| !self.is_hidden)
     }
 
+    /// See [`BrokerView::shows_addresses`](crate::runtime::view::BrokerView::shows_addresses).
+    pub fn shows_addresses(&self, member: &model::Broker) -> bool {
+        self.engine.view.shows_addresses(member)
+    }
+
     /// The brokers with which this one has contact, and itself. Without a leader of the metadata,
     /// this broker may be the one that is cut off, and so it returns all [brokers](Self::brokers).
     pub async fn running_brokers(&self) -> Vec<BrokerId> {

@@ -53,7 +53,7 @@ impl Broker {
     /// authorized.
     pub fn address(&self, broker: BrokerId, listener: &str) -> Option<(String, String)> {
         let meta = self.engine.view.metadata.borrow();
-        let broker = meta.broker(broker)?;
+        let broker = meta.broker(broker).filter(|at| self.engine.view.shows_addresses(at))?;
         Some((broker.listeners.get(listener)?.clone(), broker.rack.clone()))
     }
 
@@ -101,7 +101,8 @@ impl Broker {
         let (leader, _) =
             self.partition_route(topic, partition)?.leader.filter(|(id, _)| *id != self.id())?;
         let meta = self.engine.view.metadata();
-        Some(meta.broker(leader)?.address_of(&session.origin.listener).to_owned())
+        let leader = meta.broker(leader).filter(|at| self.engine.view.shows_addresses(at))?;
+        Some(leader.address_of(&session.origin.listener).to_owned())
     }
 
     /// Chooses a partition for messages without a key: one that is led here, or else one that has

@@ -70,6 +70,9 @@ pub struct ArchiveRecovery {
     pub partitions: u32,
     /// Those of them that have had a leader since.
     pub recovered: u32,
+    /// The last point of the replaced cluster, if that has turned out to be much later; otherwise 0.
+    #[serde(default)]
+    pub missed_point: u64,
 }
 
 /// What the controller reports. Brokers of different versions exchange it as JSON.

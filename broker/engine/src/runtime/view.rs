@@ -279,6 +279,7 @@ pub struct BrokerView {
     pub not_opened: HashSet<RaftGroupId>,
     /// The strays that this broker has found last.
     pub strays: RwLock<Vec<Stray>>,
+    hides_addresses: OnceLock<BrokerTest>,
     leaders: RwLock<HashMap<RaftGroupId, (u64, BrokerId)>>,
     /// Changes when any existing group loses its leader.
     pub(crate) leader_losses: watch::Sender<()>,
@@ -293,6 +294,8 @@ pub struct BrokerView {
     shared: Arc<Shared>,
     clock: Clock,
 }
+
+type BrokerTest = Box<dyn Fn(&crate::model::Broker) -> bool + Send + Sync>;
 
 /// A configured peer or a lost member that serves clients without this broker's cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -332,6 +335,7 @@ impl BrokerView {
             is_current: AtomicBool::new(false),
             not_opened,
             strays: RwLock::default(),
+            hides_addresses: OnceLock::new(),
             leaders: RwLock::default(),
             leader_losses: Default::default(),
             leader_changes: Default::default(),
@@ -530,11 +534,23 @@ impl BrokerView {
         leaders.get(&group).map(|(term, broker)| (*broker, *term))
     }
 
+    /// Keeps the addresses of some members from clients. On a copy of a volume, they would lead to
+    /// the original cluster. Only the first call has an effect.
+    pub fn hide_addresses_if(&self, is_outdated: BrokerTest) {
+        let _ = self.hides_addresses.set(is_outdated);
+    }
+
+    /// Returns true if clients may get the addresses of a member.
+    pub fn shows_addresses(&self, member: &crate::model::Broker) -> bool {
+        !self.hides_addresses.get().is_some_and(|hides| hides(member))
+    }
+
     /// Error that names the leader of a Raft group to a client.
     pub fn not_leader(&self, group: RaftGroupId) -> Error {
         let metadata = self.metadata();
         let leader = self.leader(group).filter(|b| *b != self.broker);
-        Error::not_leader(leader.and_then(|b| metadata.broker(b)).map(|b| b.client_address.clone()))
+        let leader = leader.and_then(|b| metadata.broker(b)).filter(|b| self.shows_addresses(b));
+        Error::not_leader(leader.map(|b| b.client_address.clone()))
     }
 
     /// Returns true if this broker leads a Raft group and accepts publishes. What it reports about

@@ -58,6 +58,7 @@ fn archive(status: ArchiveStatus) -> v1::ArchiveStatus {
             point: Some(point(recovery.point)),
             partitions: recovery.partitions,
             recovered_partitions: recovery.recovered,
+            missed_point: recovery.missed_point,
         }),
     }
 }
@@ -92,12 +93,14 @@ fn topic(cluster: &ClusterView<'_>, topic: &model::Topic) -> v1::Topic {
     }
 }
 
-fn broker(broker: &model::Broker, listener: &str) -> v1::Broker {
+fn broker(cluster: &ClusterView<'_>, broker: &model::Broker, listener: &str) -> v1::Broker {
+    let shown =
+        |address: &str| if cluster.shows_addresses(broker) { address } else { "" }.to_owned();
     v1::Broker {
         id: broker.id,
         name: broker.name.clone(),
-        client_address: broker.address_of(listener).to_owned(),
-        admin_address: broker.admin_address.clone(),
+        client_address: shown(broker.address_of(listener)),
+        admin_address: shown(&broker.admin_address),
         rack: broker.rack.clone(),
         phase: format!("{:?}", broker.phase()).to_lowercase(),
         rebuilt_because: broker.rebuilt_because.clone(),
@@ -319,7 +322,7 @@ impl Metadata for GrpcContext {
         let mut head = v1::GetMetadataResponse {
             cluster_id: cluster.id().to_owned(),
             version: cluster.version(),
-            brokers: brokers.map(|b| broker(b, &session.origin.listener)).collect(),
+            brokers: brokers.map(|b| broker(cluster, b, &session.origin.listener)).collect(),
             answered_by: cluster.this_broker().0,
             controller: cluster.leader(METADATA_GROUP).map_or(0, |b| b.0),
             metadata_group: Some(partition(cluster, 0, METADATA_GROUP.0)),
@@ -366,14 +369,16 @@ impl Metadata for GrpcContext {
         let cluster = &self.cluster(&session).or_status()?;
         let mut healthy_digest = only_unhealthy.then_some(0);
 
-        let mut reload_error = String::new();
+        let (mut reload_error, mut renamed_store_bytes) = (String::new(), 0);
         if cluster.shows_internal_addresses() {
+            renamed_store_bytes = self.metrics().renamed_bytes.get().unsigned_abs();
             reload_error.extend((self.report)().reload_error.chars().take(RELOAD_ERROR_CHARS_MAX));
         }
 
         let strays = cluster.strays().into_iter();
         let own = v1::DescribeResponse {
             reload_error,
+            renamed_store_bytes,
             cluster_id: if cluster.is_hidden() { "" } else { cluster.id() }.to_owned(),
             stray_brokers: Vec::from_iter(
                 strays.map(|at| v1::StrayBroker { name: at.name, cluster_id: at.cluster_id }),

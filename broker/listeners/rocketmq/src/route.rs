@@ -60,7 +60,7 @@ impl MqCall {
         let topic = self.find_topic(&view, &self.topic(&request.topic)?)?;
         let queue = |(id, group): (i32, &u64)| {
             let leader = view.leader(RaftGroupId(*group)).unwrap_or(view.this_broker());
-            let broker = view.brokers().find(|broker| broker.id == leader.0)?;
+            let broker = view.brokers().find(|at| at.id == leader.0 && view.shows_addresses(at))?;
             let address = broker.address_of(&self.session.origin.listener);
             let endpoints = Some(reachable(address, &request.endpoints)?);
             Some(v2::MessageQueue {

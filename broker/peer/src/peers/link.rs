@@ -46,6 +46,7 @@ impl Link {
     pub(super) async fn run(self, mut frames: Queue) {
         let mut wait = WAIT_MIN;
         let mut failed: usize = 0;
+        let mut has_warned = false;
         loop {
             let meta = self.view.metadata();
             let member = meta.broker(self.to);
@@ -71,9 +72,13 @@ impl Link {
                         self.introductions.forget(self.to);
                     }
                     tracing::debug!(peer = %self.to, %address, %error, "peer stream");
-                    let refusal = error.downcast_ref().and_then(status::read);
-                    if refusal.is_some_and(|refusal| refusal.kind == ErrorKind::Removed) {
-                        (self.removed)();
+                    match error.downcast_ref().and_then(status::read) {
+                        Some(refusal) if refusal.kind == ErrorKind::Removed => (self.removed)(),
+                        Some(refusal) if refusal.kind == ErrorKind::NotAPeer && !has_warned => {
+                            has_warned = true;
+                            tracing::warn!(%address, error = refusal.message, "a peer refuses this broker");
+                        }
+                        _ => {}
                     }
                 }
             }

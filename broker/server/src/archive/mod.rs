@@ -73,6 +73,7 @@ impl ArchiveHook for Hook {
                 point: point(recovery.point),
                 partitions: recovery.partitions,
                 recovered: recovery.recovered,
+                missed_point: status.missed_point.unwrap_or(0),
             }),
             since_ms: status.since_ms,
         })

@@ -70,6 +70,11 @@ pub(crate) fn write<'a>(
             .await?;
         let is_supported = positions::is_supported(client).await?;
         let cluster = client.connect(calls::WITHIN).await?;
+        let role = cluster.metadata.archive.as_ref().map(v1::ArchiveStatus::role);
+        anyhow::ensure!(
+            role != Some(v1::ArchiveRole::Standby),
+            "the cluster is a standby, and has no topics yet; back up its primary"
+        );
         let mut catalog = catalog(&cluster.metadata, previous.as_ref())?;
         if cluster.metadata.feature_level >= weir_proto::levels::QUEUES {
             exchanges::add(client, &mut catalog).await.context("cannot read the exchanges")?;

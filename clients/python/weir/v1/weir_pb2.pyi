@@ -1157,7 +1157,7 @@ class DescribeRequest(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[str]] = ..., page_token: _Optional[str] = ..., only_unhealthy: bool = ...) -> None: ...
 
 class DescribeResponse(_message.Message):
-    __slots__ = ("broker", "partitions", "next_page_token", "healthy_digest", "reload_error", "diverged_partitions", "cluster_id", "stray_brokers")
+    __slots__ = ("broker", "partitions", "next_page_token", "healthy_digest", "reload_error", "diverged_partitions", "cluster_id", "stray_brokers", "renamed_store_bytes")
     BROKER_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     NEXT_PAGE_TOKEN_FIELD_NUMBER: _ClassVar[int]
@@ -1166,6 +1166,7 @@ class DescribeResponse(_message.Message):
     DIVERGED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     STRAY_BROKERS_FIELD_NUMBER: _ClassVar[int]
+    RENAMED_STORE_BYTES_FIELD_NUMBER: _ClassVar[int]
     broker: int
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionStatus]
     next_page_token: str
@@ -1174,7 +1175,8 @@ class DescribeResponse(_message.Message):
     diverged_partitions: int
     cluster_id: str
     stray_brokers: _containers.RepeatedCompositeFieldContainer[StrayBroker]
-    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ..., reload_error: _Optional[str] = ..., diverged_partitions: _Optional[int] = ..., cluster_id: _Optional[str] = ..., stray_brokers: _Optional[_Iterable[_Union[StrayBroker, _Mapping]]] = ...) -> None: ...
+    renamed_store_bytes: int
+    def __init__(self, broker: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionStatus, _Mapping]]] = ..., next_page_token: _Optional[str] = ..., healthy_digest: _Optional[int] = ..., reload_error: _Optional[str] = ..., diverged_partitions: _Optional[int] = ..., cluster_id: _Optional[str] = ..., stray_brokers: _Optional[_Iterable[_Union[StrayBroker, _Mapping]]] = ..., renamed_store_bytes: _Optional[int] = ...) -> None: ...
 
 class StrayBroker(_message.Message):
     __slots__ = ("name", "cluster_id")
@@ -1359,14 +1361,16 @@ class ArchiveStatus(_message.Message):
     def __init__(self, url: _Optional[str] = ..., state: _Optional[_Union[ArchiveState, str]] = ..., message: _Optional[str] = ..., newest: _Optional[_Union[ArchivePoint, _Mapping]] = ..., newest_exact: _Optional[_Union[ArchivePoint, _Mapping]] = ..., role: _Optional[_Union[ArchiveRole, str]] = ..., source_cluster_id: _Optional[str] = ..., is_final: bool = ..., recovery: _Optional[_Union[ArchiveRecovery, _Mapping]] = ...) -> None: ...
 
 class ArchiveRecovery(_message.Message):
-    __slots__ = ("point", "partitions", "recovered_partitions")
+    __slots__ = ("point", "partitions", "recovered_partitions", "missed_point")
     POINT_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     RECOVERED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    MISSED_POINT_FIELD_NUMBER: _ClassVar[int]
     point: ArchivePoint
     partitions: int
     recovered_partitions: int
-    def __init__(self, point: _Optional[_Union[ArchivePoint, _Mapping]] = ..., partitions: _Optional[int] = ..., recovered_partitions: _Optional[int] = ...) -> None: ...
+    missed_point: int
+    def __init__(self, point: _Optional[_Union[ArchivePoint, _Mapping]] = ..., partitions: _Optional[int] = ..., recovered_partitions: _Optional[int] = ..., missed_point: _Optional[int] = ...) -> None: ...
 
 class ArchivePoint(_message.Message):
     __slots__ = ("number", "time_ms")

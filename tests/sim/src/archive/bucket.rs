@@ -26,6 +26,7 @@ struct Contents {
     lost: BTreeSet<String>,
     /// Damaged objects, which may be deleted although they are needed.
     truncated: BTreeSet<String>,
+    denies_standbys: bool,
 }
 
 /// The objects. Clones share them.
@@ -59,6 +60,11 @@ impl Bucket {
         for (key, object) in &other.0.lock().objects {
             objects.entry(key.clone()).or_insert_with(|| object.clone());
         }
+    }
+
+    /// Lets the key expire with which standbys read this bucket as their source.
+    pub fn deny_standbys(&self) {
+        self.0.lock().denies_standbys = true;
     }
 
     /// Hides an object from the brokers.
@@ -162,6 +168,10 @@ impl Connection {
             world.deliver_late_point();
             effect(world)
         };
+        if self.source.as_ref().is_some_and(|source| source.0.lock().denies_standbys) {
+            return std::future::ready(Err("403 Forbidden: AccessDenied".to_owned())).boxed();
+        }
+
         let is_source = self.source.is_some();
         let response = self.link.request(move |world, sender| {
             world.archiving().requests += 1;

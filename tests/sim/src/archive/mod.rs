@@ -165,7 +165,8 @@ impl World {
         Some(self.archive_status()?.state)
     }
 
-    fn archive_status(&self) -> Option<Status> {
+    /// The controller's report.
+    pub fn archive_status(&self) -> Option<Status> {
         let host = &self.hosts[&self.controller()?];
         host.process.as_ref()?.archiver.status(host.time(self.now).log_ms)
     }

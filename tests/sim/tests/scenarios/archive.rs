@@ -589,6 +589,9 @@ fn lose_a_cut(seed: u64, stop_ms: u64, away_ms: u64) -> LostCut {
     LostCut { world, at_stake_end }
 }
 
+/// With these, the survivor has cold records that the lost brokers have removed.
+const SEEDS_WITH_A_LOST_CUT: [u64; 3] = [0, 1, 3];
+
 /// Returns the points that become the horizon after the loss.
 fn horizons_after_a_lost_cut(seed: u64, away_ms: u64) -> Vec<Point> {
     let LostCut { mut world, at_stake_end } = lose_a_cut(seed, 11_000, away_ms);
@@ -604,7 +607,7 @@ fn horizons_after_a_lost_cut(seed: u64, away_ms: u64) -> Vec<Point> {
 
 #[test]
 fn a_horizon_from_before_a_loss_condemns_no_segment() {
-    for seed in 0..3 {
+    for seed in SEEDS_WITH_A_LOST_CUT {
         let horizons = horizons_after_a_lost_cut(seed, 0);
         assert!(horizons.iter().any(|point| point.number > 20 && point.losses == 0));
     }
@@ -612,7 +615,7 @@ fn a_horizon_from_before_a_loss_condemns_no_segment() {
 
 #[test]
 fn a_horizon_after_a_loss_condemns_no_segment_of_a_partition_that_was_away() {
-    for seed in 0..3 {
+    for seed in SEEDS_WITH_A_LOST_CUT {
         let horizons = horizons_after_a_lost_cut(seed, 18_000);
         assert!(horizons.iter().any(|point| point.losses == 1 && !point.is_exact()));
     }

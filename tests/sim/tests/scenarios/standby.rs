@@ -2,7 +2,7 @@
 
 use super::*;
 use weir_archive::archiver::{Promotion, Role, Settings, State};
-use weir_archive::format::{POINTS, ROOT, SEGMENTS, point_number};
+use weir_archive::format::{JOURNALS, JournalName, POINTS, ROOT, SEGMENTS, point_number};
 use weir_core::archive::ArchiveLimits;
 use weir_sim::archive::{Bucket, StandbyBucket, small_settings};
 
@@ -190,6 +190,7 @@ fn a_running_primary_is_fenced_and_refuses_publishes() {
         standby.run_beside(&mut primary, 3_000, Faults::None);
 
         assert_eq!(primary.archive_role(), Some(Role::Fenced));
+        assert_eq!(standby.archive_status().unwrap().missed_point, None);
         assert!(!confirms_publishes(&mut primary));
         standby.start_clients(&mut primary);
         standby.finish();
@@ -278,8 +279,26 @@ fn a_primary_whose_bucket_was_away_is_fenced_when_it_returns() {
     standby.run_beside(&mut primary, 10_000, Faults::None);
     assert_eq!(primary.archive_role(), Some(Role::Fenced));
     assert!(!confirms_publishes(&mut primary));
+    assert!(standby.archive_status().unwrap().missed_point.is_some());
     standby.finish();
     standby.check_archive();
+}
+
+#[test]
+fn a_point_with_a_damaged_journal_fences_nobody() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Shared);
+    primary.destroy();
+    let points = primary.bucket().list(POINTS);
+    let last = point_number(&points.last().unwrap().0).unwrap();
+    let mut journals = primary.bucket().list(JOURNALS);
+    journals.retain(|(key, _)| JournalName::of(key).unwrap().point == last);
+    primary.bucket().damage(&journals.iter().max_by_key(|(_, bytes)| bytes).unwrap().0);
+
+    standby.promote(Promotion::Latest, &primary);
+    standby.run_beside(&mut primary, 3_000, Faults::None);
+    let message = standby.archive_status().unwrap().message;
+    assert!(message.contains("cannot be promoted"), "{message}");
+    assert_eq!(primary.bucket().list(POINTS), points);
 }
 
 #[test]
@@ -297,9 +316,24 @@ fn a_short_failure_of_the_source_promotes_no_outdated_copy() {
 }
 
 #[test]
-fn damage_at_the_source_promotes_no_outdated_copy_unless_it_is_named() {
+fn a_source_that_refuses_the_key_promotes_no_outdated_copy_unless_it_is_named() {
     let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
-    primary.change_archive(|settings| settings.history_ms = FOREVER_MS);
+    primary.bucket().deny_standbys();
+    standby.promote(Promotion::Exact, &primary);
+    standby.run_beside(&mut primary, 10_000, Faults::None);
+    assert_eq!(standby.archive_state(), Some(State::PromotionRefused));
+
+    let copied = point_number(&standby.bucket().list(POINTS).last().unwrap().0).unwrap();
+    standby.promote(Promotion::Point(copied), &primary);
+    standby.await_promotion(&mut primary);
+}
+
+#[test]
+fn damage_at_the_source_promotes_no_outdated_copy_unless_it_is_named() {
+    let settings = Settings { history_ms: FOREVER_MS, ..small_settings() };
+    let mut primary = World::new(1, 3, 3).with_archive(settings);
+    let mut standby = primary.standby(100, 3, StandbyBucket::Own);
+    standby.run_beside(&mut primary, 4_000, Faults::None);
     standby.set_source_away(true);
     standby.run_beside(&mut primary, 5_000, Faults::None);
     primary.destroy();

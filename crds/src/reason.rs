@@ -142,6 +142,8 @@ reasons! {
     VolumeUnbound => "VolumeUnbound",
     /// The volume of a broker is bound to a node that no longer exists.
     VolumeLost => "VolumeLost",
+    /// Somebody has deleted the claim of a running broker.
+    ClaimDeleted => "ClaimDeleted",
     /// A broker's pod is being deleted, and does not end.
     PodTerminating => "PodTerminating",
     /// A restart, a replacement or the rebuild of a lost volume is not safe now.

@@ -5,6 +5,7 @@
 //! The Job of a failed uninstallation may run much later, and an uninstallation that the deletion
 //! protection refuses would stop halfway. Both are refused before anything changes.
 
+use crate::cluster::finalizer;
 use crate::declared::Declared;
 use crate::health::Health;
 use crate::watched::Namespaces;
@@ -155,6 +156,11 @@ async fn wait_for_pods(deployments: &Api<Deployment>, deployment: &str) -> anyho
 }
 
 async fn remove_finalizers(client: &Client, watched: &Namespaces) -> anyhow::Result<()> {
+    for cluster in watched.list::<StreamCluster>(client).await? {
+        let is_removed = finalizer::remove(client, &cluster).await?;
+        ensure!(is_removed, "the volume claims of {} are changing; try again", cluster.name_any());
+    }
+
     let topics = remove_finalizer::<Topic>(client, watched).await?;
     let subscriptions = remove_finalizer::<Subscription>(client, watched).await?;
     let policies = remove_finalizer::<AccessPolicy>(client, watched).await?;

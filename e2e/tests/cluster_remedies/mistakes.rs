@@ -2,7 +2,7 @@
 
 use super::alerts::Alerts;
 use super::cluster::Cluster;
-use super::installation::exclusive;
+use super::installation::{exclusive, shared};
 use anyhow::ensure;
 use serde_json::json;
 use std::time::Duration;
@@ -80,6 +80,55 @@ async fn a_healthy_roll_fires_no_alert() -> anyhow::Result<()> {
     ensure!(!alerts.seen("pending")?.is_empty(), "the rules have not seen the roll");
     assert_eq!(alerts.seen("firing")?, [].into());
     Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-cluster-remedies"]
+async fn a_claim_that_lacks_the_labels_is_found_and_retained_by_a_last_change() -> anyhow::Result<()>
+{
+    let (_turn, k) = shared().await?;
+    let cluster = Cluster::start(&k, "retained", json!({})).await?;
+    let uid = cluster.claims("/metadata/uid").await?;
+
+    kubectl("label pvc data-retained-broker-0 weir.dev/cluster-").await?;
+    cluster.change(json!({"logLevel": "warn"})).await?;
+    cluster.recovers().await?;
+    assert_eq!(cluster.claims("/metadata/uid").await?, uid);
+
+    cluster.change(json!({"deletionPolicy": "Retain"})).await?;
+    kubectl("delete streamcluster retained").await?;
+    kubectl("wait pod retained-broker-0 --for=delete --timeout=2m").await?;
+    assert_eq!(cluster.claims("/metadata/deletionTimestamp").await?, "");
+    kubectl(
+        "delete pvc/data-retained-broker-0 secret/retained-internal-ca secret/retained-serving-ca",
+    )
+    .await
+    .map(drop)
+}
+
+/// Drill: ClaimDeleted
+#[tokio::test]
+#[ignore = "needs Kubernetes: make e2e-cluster-remedies"]
+async fn a_deleted_claim_keeps_its_pod_until_the_broker_is_replaced() -> anyhow::Result<()> {
+    let (_turn, k) = shared().await?;
+    let cluster = Cluster::start(&k, "unclaimed", json!({})).await?;
+    let pods = cluster.pod_uids().await?;
+
+    kubectl("delete pvc data-unclaimed-broker-0 --wait=false").await?;
+    cluster.shows("ClaimDeleted", "unclaimed-broker-0").await?;
+    cluster.change(json!({"hibernated": true})).await?;
+    cluster.shows("ClaimDeleted", "").await?;
+    cluster.change(json!({"hibernated": false})).await?;
+    cluster.shows("ClaimDeleted", "").await?;
+    assert_eq!(cluster.pod_uids().await?, pods);
+
+    let remedy = runbook("ClaimDeleted").command("kubectl weir replace");
+    shell(
+        &remedy.replace("kubectl weir", &cluster.plugin()).replace("BROKER", "unclaimed-broker-0"),
+    )
+    .await?;
+    cluster.ends("ClaimDeleted").await?;
+    cluster.recovers().await
 }
 
 /// Drill: WeirUninstallUnfinished

@@ -92,6 +92,22 @@ fn remove(claim: &ClaimSeen, pod: Option<&PodSeen>, is_wanted: bool) -> Option<S
     pod.filter(|pod| !pod.terminating).cloned().map(Step::Release)
 }
 
+/// Returns the members whose claims somebody else has deleted. Only their pods keep the volumes.
+pub(super) fn deleted_in_use(names: &Names, seen: &Seen) -> Vec<String> {
+    let in_use = |claim: &ClaimSeen| {
+        let name = names.broker(claim.ordinal);
+        let is_member = match &seen.snapshot {
+            Some(snapshot) => snapshot.broker(&name).is_some_and(|at| at.phase != "expected"),
+            None => claim.removed_from.is_none() && claim.replacement.is_none(),
+        };
+        let runs = seen.pod(&name).is_some_and(|pod| pod.node.is_some() && !pod.terminating);
+        (is_member && runs).then_some(name)
+    };
+    let deleted =
+        seen.claims.iter().filter(|at| at.terminating && at.is_bound && at.loss.is_none());
+    deleted.filter_map(in_use).collect()
+}
+
 /// Returns the number of brokers that an earlier StreamCluster of this name has left volumes for.
 /// Fewer pods than that might not be a majority. Once pods exist, claims say nothing about that.
 pub(super) fn retained(seen: &Seen) -> i32 {
@@ -99,10 +115,10 @@ pub(super) fn retained(seen: &Seen) -> i32 {
         return 0;
     }
 
-    let is_retained = |(ordinal, claim): &(i32, &ClaimSeen)| {
-        claim.ordinal == *ordinal && claim.is_bound && !claim.terminating
-    };
-    (0..).zip(&seen.claims).take_while(is_retained).count() as i32
+    // Some volumes may be lost, but a few claims after a wide gap are of no cluster that could start.
+    let kept = seen.claims.iter().filter(|claim| claim.is_bound && !claim.terminating);
+    let sizes = (1..).zip(kept).map(|(volumes, claim)| (volumes, claim.ordinal + 1));
+    sizes.filter(|(volumes, pods)| 2 * volumes > *pods).last().map_or(0, |(_, pods)| pods)
 }
 
 #[cfg(test)]

@@ -7,14 +7,17 @@ use crate::conditions::transition_time;
 use crate::reason::Reason;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use k8s_openapi::jiff::Timestamp;
-use weir_crds::StreamClusterStatus;
+use weir_crds::cluster::WhenUnsatisfiable;
 use weir_crds::cluster::findings::Finding as ShownFinding;
+use weir_crds::{StreamClusterSpec, StreamClusterStatus};
 use weir_findings::survey::Survey;
 use weir_findings::{Finding, NO_GRANT, PUBLISHERS_SLOWED, Severity, Subject, of_cluster};
 use weir_proto::v1;
 
 /// Earlier versions of `kubectl weir status` take an unknown condition that is true for a fault.
 const CONDITION: &str = "Unhealthy";
+/// Name of a finding, and of a condition.
+const COLOCATED: &str = "Colocated";
 /// Limit of the findings in a status.
 const FINDINGS_MAX: usize = 20;
 /// Each write of the status reconciles the cluster and its resources again, so a finding whose
@@ -36,13 +39,17 @@ pub(super) fn report(
     status: &mut StreamClusterStatus,
     before: &StreamClusterStatus,
     observation: Observation<'_>,
+    spec: &StreamClusterSpec,
     now: Timestamp,
 ) {
-    let found = match observation {
+    let mut found = match observation {
         Observation::Brokers(snapshot) => of_cluster(&survey(snapshot, now)),
         Observation::Silence(why) => vec![unreachable(why)],
         Observation::Nothing => Vec::new(),
     };
+    if found.iter().all(|finding| finding.reason != COLOCATED) {
+        found.extend(of_spread(spec, &status.conditions));
+    }
     let is_trouble = |at: &Finding| at.severity != Severity::Note && at.reason != NO_GRANT;
     let mut findings =
         Vec::from_iter(found.into_iter().filter(is_trouble).map(|at| shown(at, now)));
@@ -99,6 +106,20 @@ fn survey(snapshot: &ClusterSnapshot, now: Timestamp) -> Survey {
         });
     }
     survey
+}
+
+/// The brokers cannot know that their spread is required, and that a roll would stop for it.
+fn of_spread(spec: &StreamClusterSpec, conditions: &[Condition]) -> Option<Finding> {
+    let is_required = spec.placement.when_unsatisfiable == Some(WhenUnsatisfiable::DoNotSchedule);
+    let colocated =
+        conditions.iter().find(|c| is_required && c.type_ == COLOCATED && c.status == "True")?;
+    Some(Finding {
+        severity: Severity::Warning,
+        reason: COLOCATED,
+        subject: Subject::Cluster,
+        cause: colocated.message.clone(),
+        remedy: "see Colocated in the runbook".to_owned(),
+    })
 }
 
 fn unreachable(why: &str) -> Finding {
@@ -203,7 +224,7 @@ mod tests {
 
     fn after(before: &StreamClusterStatus, seen: Observation<'_>, at: i64) -> StreamClusterStatus {
         let mut status = before.clone();
-        report(&mut status, before, seen, Timestamp::from_second(at).unwrap());
+        report(&mut status, before, seen, &Default::default(), Timestamp::from_second(at).unwrap());
         status
     }
 
@@ -261,5 +282,17 @@ mod tests {
         assert_eq!(after(&first, Observation::Silence("b"), 59), first);
         assert_eq!(after(&first, Observation::Silence("a"), 600), first);
         assert_eq!(after(&first, Observation::Silence("b"), 60).findings[0].cause, "b");
+    }
+
+    #[test]
+    fn a_spread_is_a_finding_only_if_it_is_required() {
+        let colocated = serde_json::json!([{"type": COLOCATED, "status": "True", "reason": "SharedZone",
+            "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
+        let conditions: Vec<Condition> = serde_json::from_value(colocated).unwrap();
+        let mut spec = StreamClusterSpec::default();
+        assert_eq!(of_spread(&spec, &conditions), None);
+
+        spec.placement.when_unsatisfiable = Some(WhenUnsatisfiable::DoNotSchedule);
+        assert!(of_spread(&spec, &conditions).is_some());
     }
 }

@@ -16,10 +16,16 @@ pub(super) struct Hibernation {
 }
 
 /// Returns true if the brokers of a cluster are stopped on purpose, or are about to be. A pause
-/// keeps them running.
+/// or a deleted claim keeps them running.
 pub fn is_in_force(cluster: &StreamCluster) -> bool {
     let has_pods = cluster.status.as_ref().is_some_and(|status| status.brokers > Some(0));
-    cluster.spec.is_hibernated() && !(cluster.spec.paused && has_pods)
+    cluster.spec.is_hibernated() && !(cluster.spec.paused && has_pods) && !is_held(cluster)
+}
+
+/// Returns true if the status says that stopping a broker would delete its volume.
+pub(super) fn is_held(cluster: &StreamCluster) -> bool {
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|condition| condition.reason == Reason::ClaimDeleted.name())
 }
 
 /// Stops the highest broker, so that each one can complete its requests and hand over its

@@ -13,6 +13,7 @@ mod config;
 mod data_loss;
 mod error;
 mod exemption;
+pub(crate) mod finalizer;
 mod findings;
 pub mod hibernation;
 pub mod kstatus;
@@ -50,6 +51,7 @@ use calls::call_brokers;
 use error::kube;
 pub use error::{ClusterError, RECONCILE_TIMEOUT};
 use findings::Observation;
+use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudgetSpec;
@@ -57,6 +59,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use k8s_openapi::jiff::Timestamp;
 use kstatus::Outlook;
+use kube::api::{Patch, PatchParams};
 use kube::runtime::controller::Action;
 use kube::{Api, Resource as _, ResourceExt as _};
 use names::{LISTENER_LABEL, Names};
@@ -96,16 +99,21 @@ async fn reconcile_once(
     context: Arc<Context>,
 ) -> Result<Action, ClusterError> {
     let names = Names::of(&cluster);
+    let finalized = finalizer::update(&context.client, &cluster).await;
     if cluster.metadata.deletion_timestamp.is_some() {
         // Kubernetes deletes all owned objects, and the volumes if the deletion policy requires it
         context.brokers.forget_cluster(&names.admin_address(&context.settings.domain));
-        return Ok(Action::await_change());
+        let is_done = finalized.map_err(kube("applying spec.deletionPolicy"))?;
+        return Ok(if is_done { Action::await_change() } else { Action::requeue(BUSY) });
+    }
+    if let Err(error) = finalized {
+        tracing::info!(%error, "cannot update the finalizer; retrying");
     }
     // also during a pause, in which other resources need the connections to the brokers
     let security = Security::read(&context, &cluster, &names).await;
     if cluster.spec.paused || security.is_err() {
         // the StatefulSet is not applied then, and a pause is when administrators scale it
-        if let Err(error) = retention::correct(&context, &cluster, &names).await {
+        if let Err(error) = retention::correct(&context.client, &cluster, &names).await {
             tracing::warn!(%error, "Kubernetes may delete volumes by mistake; retrying");
         }
         if let Err(error) = exemption::withdraw(&context, &names).await {
@@ -132,7 +140,7 @@ async fn reconcile_once(
     security.report_archive(&seen, &mut plan);
     // before the steps that can fail
     if !retention::is_correct(&cluster, &names, &seen)
-        && let Err(error) = retention::correct(&context, &cluster, &names).await
+        && let Err(error) = retention::correct(&context.client, &cluster, &names).await
     {
         let text =
             format!("applying spec.deletionPolicy to the claims: {}", apply::explain(&error));
@@ -166,7 +174,7 @@ async fn reconcile_once(
 
 fn observation<'a>(cluster: &StreamCluster, seen: &'a Seen) -> Observation<'a> {
     match &seen.snapshot {
-        _ if cluster.spec.is_hibernated() => Observation::Nothing,
+        _ if cluster.spec.is_hibernated() && !hibernation::is_held(cluster) => Observation::Nothing,
         Some(snapshot) => Observation::Brokers(snapshot),
         None => Observation::Silence(&seen.unreachable),
     }
@@ -231,7 +239,10 @@ async fn execute_plan(
     if has_template {
         apply_set(context, seen, &children, plan).await?;
         renewed = volumes::renew_template(context, cluster, names, seen, &plan.wanted.set).await;
+    } else if let Some(running) = plan.wanted.running {
+        stop_brokers(context, names, seen, running).await?;
     }
+    volumes::adopt(context, names, seen).await?;
     reminder::remind(context, names, seen).await;
     // a volume that cannot grow must not block the other steps
     let grown = volumes::grow(context, cluster, names, &seen.claims).await;
@@ -288,9 +299,27 @@ fn merge_template(cluster: &StreamCluster, children: &mut Children, plan: &mut P
         Err(why) => {
             plan.report_blocked(Reason::Invalid, &why);
             plan.report_cause(Reason::Invalid, &why);
+            plan.outlook.cause = Some(Blocked { reason: Reason::Invalid, message: why });
             false
         }
     }
+}
+
+/// Hibernates a cluster whose StatefulSet is not applied.
+async fn stop_brokers(
+    context: &Context,
+    names: &Names,
+    seen: &Seen,
+    running: i32,
+) -> Result<(), ClusterError> {
+    if seen.pods_wanted.is_none_or(|pods| pods == running) {
+        return Ok(());
+    }
+
+    let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &names.namespace);
+    let patch = Patch::Merge(serde_json::json!({"spec": {"replicas": running}}));
+    let stopped = sets.patch(&names.stateful_set(), &PatchParams::default(), &patch).await;
+    stopped.map(drop).map_err(kube("stopping the brokers"))
 }
 
 /// Applies the StatefulSet. Only the response shows whether the pods that were seen are current.
@@ -463,7 +492,7 @@ async fn report_halt(
             kstatus::summary(&before.conditions, &status.conditions, &unknown, generation, now);
         status.conditions.extend(summary);
     }
-    findings::report(&mut status, &before, observation, now);
+    findings::report(&mut status, &before, observation, &cluster.spec, now);
     apply::status(&context.client, cluster, cluster.status.as_ref().map(|_| &before), &status)
         .await
         .map_err(kube("writing the status"))?;
@@ -595,7 +624,7 @@ async fn report(
     let summary =
         kstatus::summary(&before.conditions, &status.conditions, &outlook, generation, now);
     status.conditions.extend(summary);
-    findings::report(&mut status, &before, observation, now);
+    findings::report(&mut status, &before, observation, &cluster.spec, now);
     let client = &context.client;
     let known = cluster.status.as_ref().map(|_| &before);
     apply::status(client, cluster, known, &status).await.map_err(kube("writing the status"))

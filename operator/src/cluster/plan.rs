@@ -127,7 +127,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     let cause = cause::first(names, seen, pods).or_else(|| cause::terminating(seen, now));
     cause.iter().for_each(|cause| explain(&mut conditions, cause));
     let unreachable = conditions.iter_mut().find(|c| c.reason == Reason::Unreachable);
-    if let Some((ready, hint)) = unreachable.zip(recovery::hint(cluster, seen, &cluster_id)) {
+    if let Some((ready, hint)) = unreachable.zip(recovery::hint(cluster, seen, &cluster_id, now)) {
         ready.message = format!("{}; {hint}", ready.message);
     }
     conditions.extend(colocated(seen, pods, &before.conditions));
@@ -190,10 +190,29 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     if let Some(why) = recovery_obstacle {
         plan.report_blocked(Reason::PromotionRefused, &why);
     }
-    if spec.is_hibernated() {
+
+    let deleted = claims::deleted_in_use(names, seen);
+    if !deleted.is_empty() {
+        keep_pods(&mut plan, &deleted);
+    } else if spec.is_hibernated() {
         hibernate(&mut plan, &spec.storage, names, seen, now);
     }
     plan
+}
+
+/// Stops no pod whose volume would be deleted with it. The budget cannot tell pods apart.
+fn keep_pods(plan: &mut Plan, pods: &[String]) {
+    plan.replace.retain(|pod| !pods.contains(&pod.name));
+    plan.wanted.disruption = Disruption::default();
+    plan.wanted.exempt = None;
+
+    let message = format!(
+        "the volume claim of {} is deleted, and its data goes when the pod ends; no roll, restart or \
+         hibernation stops that pod",
+        weir_findings::words::listed(pods)
+    );
+    plan.report_blocked(Reason::ClaimDeleted, &message);
+    plan.outlook.cause = Some(Blocked { reason: Reason::ClaimDeleted, message });
 }
 
 /// Leaves of a plan only the steps that need no broker, and stops the brokers. The number of `pods`

@@ -61,8 +61,14 @@ pub(super) fn forms_with_fewer(
 }
 
 /// Explains the silence of brokers that may have lost all volumes.
-pub(super) fn hint(cluster: &StreamCluster, seen: &Seen, known_id: &str) -> Option<String> {
-    let has_pods = !known_id.is_empty() && !seen.pods.is_empty() && seen.snapshot.is_none();
+pub(super) fn hint(
+    cluster: &StreamCluster,
+    seen: &Seen,
+    known_id: &str,
+    now: Timestamp,
+) -> Option<String> {
+    let has_waited = seen.pods.iter().any(|pod| pod.unready_seconds(now) > BROKEN_AFTER_SECONDS);
+    let has_pods = !known_id.is_empty() && has_waited && seen.snapshot.is_none();
     if !has_pods || !is_silent(seen) || is_asked(cluster, seen, known_id) {
         return None;
     }

@@ -7,11 +7,11 @@ use super::names::Names;
 use super::owned::is_ours;
 use super::plan::known_brokers;
 use super::seen::{ClaimSeen, Seen};
-use crate::context::{Context, MANAGER};
+use crate::context::MANAGER;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{ListParams, Patch, PatchParams};
-use kube::{Api, Resource as _, ResourceExt as _};
+use kube::{Api, Client, Resource as _, ResourceExt as _};
 use serde_json::json;
 use weir_crds::StreamCluster;
 
@@ -30,15 +30,16 @@ pub(super) fn is_correct(cluster: &StreamCluster, names: &Names, seen: &Seen) ->
 }
 
 /// Corrects the policy of the StatefulSet, which replaces no pod, and then the owners of the claims.
+/// Returns false if a claim has changed meanwhile.
 pub(super) async fn correct(
-    context: &Context,
+    client: &Client,
     cluster: &StreamCluster,
     names: &Names,
-) -> kube::Result<()> {
-    let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &names.namespace);
+) -> kube::Result<bool> {
+    let sets: Api<StatefulSet> = Api::namespaced(client.clone(), &names.namespace);
     let set = sets.get_opt(&names.stateful_set()).await?;
     if set.as_ref().is_some_and(|set| !is_ours(&set.metadata, names)) {
-        return Ok(());
+        return Ok(true);
     }
 
     let set = set.and_then(|set| set.spec).unwrap_or_default();
@@ -49,9 +50,9 @@ pub(super) async fn correct(
         sets.patch(&names.stateful_set(), &manager, &Patch::Merge(patch)).await?;
     }
 
-    let claims: Api<PersistentVolumeClaim> =
-        Api::namespaced(context.client.clone(), &names.namespace);
+    let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), &names.namespace);
     let used = used_claims(cluster, names, set.replicas);
+    let mut is_complete = true;
     for claim in claims.list(&ListParams::default().labels(&names.selector_text())).await? {
         let Some(ordinal) = names.ordinal_of_claim(&claim.name_any()) else { continue };
         let present = ClaimOwner::of(&claim);
@@ -67,9 +68,9 @@ pub(super) async fn correct(
         let patch = json!({"metadata": {"ownerReferences": owners, "resourceVersion": version}});
         match claims.patch(&claim.name_any(), &PatchParams::default(), &Patch::Merge(patch)).await {
             // it has changed or was deleted: the next reconciliation decides again
-            Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => {}
+            Err(kube::Error::Api(e)) if e.code == 404 || e.code == 409 => is_complete = false,
             patched => drop(patched?),
         }
     }
-    Ok(())
+    Ok(is_complete)
 }

@@ -91,6 +91,31 @@ pub(super) async fn label(
     failure
 }
 
+/// Gives the cluster's labels to the claims of running pods that a person has created, for example
+/// from snapshots. The operator finds claims only by these labels.
+pub(super) async fn adopt(
+    context: &Context,
+    names: &Names,
+    seen: &Seen,
+) -> Result<(), ClusterError> {
+    let running = seen.pods.iter().filter(|pod| pod.ready && !pod.terminating);
+    let ordinals = running.filter_map(|pod| names.ordinal(&pod.name));
+    let patch = Patch::Merge(json!({"metadata": {"labels": names.labels()}}));
+
+    for ordinal in ordinals.filter(|at| seen.claims.iter().all(|claim| claim.ordinal != *at)) {
+        match api(context, names)
+            .patch(&names.claim(ordinal), &PatchParams::default(), &patch)
+            .await
+        {
+            Err(kube::Error::Api(refusal)) => {
+                tracing::info!(%refusal, "cannot label a volume claim")
+            }
+            patched => drop(patched.map_err(kube("labelling a volume claim"))?),
+        }
+    }
+    Ok(())
+}
+
 /// Carries out the steps that annotate claims. Fails if a claim has changed.
 pub(super) async fn mark(
     context: &Context,

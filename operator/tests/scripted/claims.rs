@@ -1,6 +1,7 @@
 //! Tests of the deletion of volume claims. [`World::turn`] checks that no member loses its claim,
 //! and that no broker gets the claim of an earlier one.
 
+use crate::ports::SECRETS;
 use crate::world::{CLAIM, CLUSTER, PODS, SET, World, claim, condition};
 use serde_json::{Value, json};
 
@@ -193,6 +194,44 @@ async fn claims_are_deleted_only_with_a_cluster_that_asks_for_it_also_without_po
         run(&world, 1).await;
         assert_eq!([0, 7].map(owners), [&["StreamCluster"][..], &[]], "{field}");
     }
+}
+
+#[tokio::test]
+async fn the_policy_at_the_time_of_the_deletion_decides() {
+    for (policy, is_owned) in [("Retain", false), ("Delete", true)] {
+        let world = with_brokers(3).await;
+        world.server.change_spec(CLUSTER, "deletionPolicy", json!("Delete"));
+        run(&world, 2).await;
+        let finalizers =
+            || world.server.get(CLUSTER).map(|at| at["metadata"]["finalizers"].clone());
+        assert_eq!(finalizers(), Some(json!(["weir.dev/deletion-policy"])));
+
+        world.server.change(|objects| {
+            objects.get_mut(CLUSTER).unwrap()["metadata"]["deletionTimestamp"] =
+                json!("2026-01-01T00:00:00Z");
+        });
+        world.server.change_spec(CLUSTER, "deletionPolicy", json!(policy));
+        world.reconcile(0).await.unwrap();
+
+        assert!(finalizers().is_none_or(|all| all[0].is_null()));
+        for path in [format!("{CLAIM}0"), format!("{SECRETS}/default-internal-ca")] {
+            let object = world.server.get(&path).unwrap();
+            assert_eq!(object["metadata"]["ownerReferences"][0].is_object(), is_owned, "{path}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_invalid_template_stays_reported_and_does_not_prevent_a_hibernation() {
+    let mut world = with_brokers(3).await;
+    world.may_be_stopped = true;
+    let container = json!({"name": "broker", "env": [{"name": "A", "value": 4}]});
+    world.server.change_spec(CLUSTER, "template", json!({"spec": {"containers": [container]}}));
+    world.server.change_spec(CLUSTER, "hibernated", json!(true));
+
+    run(&world, 12).await;
+    assert_eq!(world.server.get(SET).unwrap()["spec"]["replicas"], 0);
+    assert_eq!(condition(&world.server.get(CLUSTER).unwrap(), "Stalled")["reason"], "Invalid");
 }
 
 #[tokio::test]

@@ -78,7 +78,10 @@ fn the_new_cluster_never_gets_the_old_id_and_is_not_rolled() {
 #[test]
 fn silent_brokers_name_their_cluster_and_the_way_to_its_archive() {
     let message = |seen: &Seen| decide("null", seen).conditions[0].message.clone();
-    assert!(message(&silent(3)).ends_with("{promote: exact, replaces: c1}"));
+    let mut waiting = silent(3);
+    assert!(!message(&waiting).contains("replaces"), "they may just be starting");
+    waiting.pods[0].unready_since = Some(Timestamp::UNIX_EPOCH);
+    assert!(message(&waiting).ends_with("{promote: exact, replaces: c1}"));
     assert!(!message(&seen(3, snapshot(3))).contains("replaces"));
 }
 

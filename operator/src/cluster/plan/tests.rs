@@ -78,6 +78,31 @@ fn reason(plan: &Plan, kind: &str) -> &'static str {
 }
 
 #[test]
+fn no_pod_is_stopped_whose_claim_somebody_has_deleted() {
+    let mut seen = seen(3, snapshot(3));
+    for pod in &mut seen.pods {
+        (pod.current, pod.node) = (false, Some("node".into()));
+    }
+    assert_eq!(decide(3, &seen).replace.len(), 1);
+
+    seen.claims.push(ClaimSeen {
+        ordinal: 2,
+        is_bound: true,
+        terminating: true,
+        ..Default::default()
+    });
+    for hibernated in [false, true] {
+        let mut cluster = cluster(3);
+        cluster.spec.hibernated = Some(hibernated);
+        let plan = plan(&cluster, &NAMES(), &seen, Timestamp::UNIX_EPOCH);
+
+        assert_eq!((plan.replace.len(), plan.wanted.running), (0, None));
+        assert_eq!(plan.wanted.disruption, Disruption::default());
+        assert_eq!(plan.outlook.cause.unwrap().reason, Reason::ClaimDeleted);
+    }
+}
+
+#[test]
 fn a_new_cluster_starts_a_broker_for_each_retained_volume() {
     let pods = |ordinals: &[i32], pods_wanted| {
         let claim = |&ordinal| ClaimSeen { ordinal, is_bound: true, ..Default::default() };
@@ -85,6 +110,7 @@ fn a_new_cluster_starts_a_broker_for_each_retained_volume() {
         decide(3, &Seen { claims, pods_wanted, ..Default::default() }).wanted.pods
     };
     assert_eq!(pods(&[0, 1, 2, 3, 4, 5, 6], None), 7);
+    assert_eq!(pods(&[1, 2, 3], None), 4, "the first volume is lost");
     assert_eq!(pods(&[3, 4], None), 3, "volumes that are kept for a rescue");
     assert_eq!(pods(&[0, 1, 2, 3, 4], Some(3)), 3, "the first three are new");
 }

@@ -491,9 +491,6 @@ async fn a_rehearsal_calls_no_push_endpoint_until_it_is_kept() {
     rehearsal.configure(json!({"standby": {"source": {"url": source.url}}}));
     rehearsal.refuses_promotion("so it is no standby").await;
     assert_eq!(is_withheld().await, Some(true));
-    rehearsal.promote(&source, "exact", Some(&source.id));
-    has_state(&rehearsal.client, ArchiveState::SourceNotFenced).await;
-    assert_eq!(is_withheld().await, Some(true));
 
     rehearsal.configure(json!({}));
     eventually_is("it is an ordinary cluster", Some(false), is_withheld).await;

@@ -32,8 +32,6 @@ struct Supervisor {
     targets: Targets,
     /// host of the Kubernetes API
     api_server: Option<String>,
-    /// Naming a cluster to replace does not end a rehearsal, because that fence is refused.
-    is_rehearsal: bool,
     /// by the ids of the Raft group and the subscription
     pushers: HashMap<(u64, u64), Pusher>,
     /// permits and memory budget, by the id of the subscription
@@ -50,7 +48,6 @@ pub async fn supervise(broker: Broker, requests_max: usize) {
         connections: None,
         targets: Targets::new(),
         api_server: std::env::var("KUBERNETES_SERVICE_HOST").ok(),
-        is_rehearsal: false,
         pushers: HashMap::new(),
         shares: HashMap::new(),
     };
@@ -78,9 +75,6 @@ fn led<'a>(cluster: &'a ClusterView<'_>, of: &'a Subscription) -> Vec<(&'a Topic
 impl Supervisor {
     fn update(&mut self, cluster: &ClusterView<'_>) {
         let settings = self.broker.settings().borrow().clone();
-        self.is_rehearsal = settings.is_standby
-            && cluster.is_promoted()
-            && (settings.is_rehearsal || self.is_rehearsal);
         let api_server = self.api_server.clone();
         let brokers = cluster.brokers().map(|broker| host(&broker.peer_address));
         let own: Vec<&str> = brokers.chain(api_server.as_deref()).collect();
@@ -96,7 +90,7 @@ impl Supervisor {
             if partitions.is_empty() {
                 continue;
             }
-            if self.is_rehearsal {
+            if settings.is_rehearsal && cluster.is_promoted() {
                 refusals.insert(subscription.name.clone(), crate::rules::REHEARSAL);
                 continue;
             }

@@ -17,6 +17,11 @@ pub(super) struct Alerts(Prometheus);
 impl Alerts {
     /// Scrapes the pods that run now, with the labels of the chart's PodMonitors.
     pub(super) async fn watch(cluster: &Cluster<'_>) -> anyhow::Result<Self> {
+        Prometheus::scraping(&targets(cluster).await?, false).map(Self)
+    }
+
+    /// As [`Self::watch`], and evaluates the rules with their delays.
+    pub(super) async fn evaluate(cluster: &Cluster<'_>) -> anyhow::Result<Self> {
         Prometheus::alerting(&targets(cluster).await?).map(Self)
     }
 

@@ -62,7 +62,7 @@ async fn mistakes_in_the_spec_cost_no_good_pod_while_a_broker_stalls() -> anyhow
 async fn a_healthy_roll_fires_no_alert() -> anyhow::Result<()> {
     let (_turn, k) = exclusive().await?;
     let cluster = Cluster::start(&k, "rolled", json!({"brokers": 3})).await?;
-    let alerts = Alerts::watch(&cluster).await?;
+    let alerts = Alerts::evaluate(&cluster).await?;
     let old_pods = cluster.pod_uids().await?;
 
     let roll = async {
@@ -124,7 +124,9 @@ async fn a_deleted_claim_keeps_its_pod_until_the_broker_is_replaced() -> anyhow:
 
     let remedy = runbook("ClaimDeleted").command("kubectl weir replace");
     shell(
-        &remedy.replace("kubectl weir", &cluster.plugin()).replace("BROKER", "unclaimed-broker-0"),
+        &remedy
+            .replace("kubectl weir", &cluster.plugin())
+            .replace("BROKER", "unclaimed-broker-0 --yes"),
     )
     .await?;
     cluster.ends("ClaimDeleted").await?;

@@ -49,6 +49,8 @@ pub fn of_cluster(survey: &Survey) -> Vec<Finding> {
 /// `has_stopped` is true if some partition has no leader, of which a missing broker is the cause.
 fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<Finding> {
     let v1::Broker { id, name, client_address: address, .. } = broker;
+    let argument =
+        if name.starts_with(char::is_alphabetic) { name.clone() } else { format!("id:{id}") };
     let missing = if has_stopped { Severity::Critical } else { Severity::Warning };
     let found = |severity, reason, cause: &str, remedy: &str| Finding {
         severity,
@@ -74,7 +76,7 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             Severity::Note,
             "BrokerExpected",
             "it is registered, and has not joined",
-            &format!("start it, or remove it with `weir cluster drain {name}`"),
+            &format!("start it, or remove it with `weir cluster drain {argument}`"),
         ),
         (_, Some(error)) if *id == survey.metadata.answered_by => found(
             missing,
@@ -89,7 +91,7 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             "delete no volume; start it, or see what it waits for in its log or, on Kubernetes, in `kubectl weir status`",
         ),
         ("active", None) if !survey.answers(*id) => found(
-            missing,
+            if has_stopped { Severity::Critical } else { Severity::Note },
             "BrokerDown",
             "it has not announced an address since the cluster was formed or moved",
             "start it at its address in --peers, or see what it waits for in its log",
@@ -116,7 +118,7 @@ fn of_broker(survey: &Survey, broker: &v1::Broker, has_stopped: bool) -> Option<
             Severity::Note,
             "BrokerDraining",
             "its replicas are moving to other brokers",
-            &format!("wait, or keep it with `weir cluster drain {name} --cancel`"),
+            &format!("wait, or keep it with `weir cluster drain {argument} --cancel`"),
         ),
         _ => return None,
     })

@@ -115,7 +115,7 @@ pub(super) fn retained(seen: &Seen) -> i32 {
         return 0;
     }
 
-    // Some volumes may be lost, but a few claims after a wide gap are of no cluster that could start.
+    // Volumes may be lost, so this is the largest size of which more than half of the volumes exist.
     let kept = seen.claims.iter().filter(|claim| claim.is_bound && !claim.terminating);
     let sizes = (1..).zip(kept).map(|(volumes, claim)| (volumes, claim.ordinal + 1));
     sizes.filter(|(volumes, pods)| 2 * volumes > *pods).last().map_or(0, |(_, pods)| pods)

@@ -110,7 +110,8 @@ fn survey(snapshot: &ClusterSnapshot, now: Timestamp) -> Survey {
 
 /// The brokers cannot know that their spread is required, and that a roll would stop for it.
 fn of_spread(spec: &StreamClusterSpec, conditions: &[Condition]) -> Option<Finding> {
-    let is_required = spec.placement.when_unsatisfiable == Some(WhenUnsatisfiable::DoNotSchedule);
+    let is_required = !spec.is_hibernated()
+        && spec.placement.when_unsatisfiable == Some(WhenUnsatisfiable::DoNotSchedule);
     let colocated =
         conditions.iter().find(|c| is_required && c.type_ == COLOCATED && c.status == "True")?;
     Some(Finding {

@@ -14,7 +14,8 @@ pub(crate) const STALLED: &str = "Stalled";
 const STALLED_AFTER_SECONDS: i64 = 600;
 
 /// Reasons that last until somebody changes a resource.
-const LASTING: [Reason; 3] = [Reason::Invalid, Reason::Conflict, Reason::DrainRefused];
+const LASTING: [Reason; 4] =
+    [Reason::ClaimDeleted, Reason::Invalid, Reason::Conflict, Reason::DrainRefused];
 
 /// Reasons for which an archive does not work as its spec says. Other reasons pass by themselves, or
 /// follow from a promotion.

@@ -239,8 +239,12 @@ async fn execute_plan(
     if has_template {
         apply_set(context, seen, &children, plan).await?;
         renewed = volumes::renew_template(context, cluster, names, seen, &plan.wanted.set).await;
-    } else if let Some(running) = plan.wanted.running {
-        stop_brokers(context, names, seen, running).await?;
+    } else if let Some(had) = seen.pods_wanted {
+        let members = plan::known_brokers(&plan.status, names);
+        let running = plan.wanted.running.unwrap_or(had.max(members));
+        if running != had {
+            scale_set(context, names, running).await?;
+        }
     }
     volumes::adopt(context, names, seen).await?;
     reminder::remind(context, names, seen).await;
@@ -299,27 +303,21 @@ fn merge_template(cluster: &StreamCluster, children: &mut Children, plan: &mut P
         Err(why) => {
             plan.report_blocked(Reason::Invalid, &why);
             plan.report_cause(Reason::Invalid, &why);
-            plan.outlook.cause = Some(Blocked { reason: Reason::Invalid, message: why });
+            if plan.outlook.cause.as_ref().is_none_or(|cause| cause.reason != Reason::ClaimDeleted)
+            {
+                plan.outlook.cause = Some(Blocked { reason: Reason::Invalid, message: why });
+            }
             false
         }
     }
 }
 
-/// Hibernates a cluster whose StatefulSet is not applied.
-async fn stop_brokers(
-    context: &Context,
-    names: &Names,
-    seen: &Seen,
-    running: i32,
-) -> Result<(), ClusterError> {
-    if seen.pods_wanted.is_none_or(|pods| pods == running) {
-        return Ok(());
-    }
-
+/// Hibernates or wakes a cluster whose StatefulSet is not applied.
+async fn scale_set(context: &Context, names: &Names, pods: i32) -> Result<(), ClusterError> {
     let sets: Api<StatefulSet> = Api::namespaced(context.client.clone(), &names.namespace);
-    let patch = Patch::Merge(serde_json::json!({"spec": {"replicas": running}}));
-    let stopped = sets.patch(&names.stateful_set(), &PatchParams::default(), &patch).await;
-    stopped.map(drop).map_err(kube("stopping the brokers"))
+    let patch = Patch::Merge(serde_json::json!({"spec": {"replicas": pods}}));
+    let scaled = sets.patch(&names.stateful_set(), &PatchParams::default(), &patch).await;
+    scaled.map(drop).map_err(kube("scaling the StatefulSet"))
 }
 
 /// Applies the StatefulSet. Only the response shows whether the pods that were seen are current.

@@ -32,7 +32,7 @@ use super::claims::{self, Claims, Step};
 use super::kstatus::Outlook;
 use super::names::Names;
 use super::network::external_addresses;
-use super::seen::Seen;
+use super::seen::{PodSeen, Seen};
 use super::status::{colocated, members, memory_unlimited, moves, rebuilt, rolled_back};
 use super::storage::{self, SetStep};
 use super::{cause, data_loss, hibernation, lost, recovery, repair, upgrade};
@@ -99,8 +99,11 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     health.joining.extend(claims.occupied.iter().map(deletion));
 
     let (mut replace, roll) = roll(cluster, names, seen, &health, &wanted, now);
+    let deleted = claims::deleted_in_use(names, seen);
+    let keeps_volume = |pod: &PodSeen| !deleted.contains(&pod.name);
+    replace.retain(keeps_volume);
     if replace.is_empty() {
-        replace.extend(repair.restart.take());
+        replace.extend(repair.restart.take().filter(keeps_volume));
     }
     let replaces = !replace.is_empty();
     if seen.exempt.is_some() {
@@ -109,7 +112,7 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     }
     drain_replaced(&repair, replaces, &mut calls);
 
-    let allows_evictions = spec.disruption_budget.max_unavailable != Some(0);
+    let allows_evictions = spec.disruption_budget.max_unavailable != Some(0) && deleted.is_empty();
     let exempt = exemption(seen, now).filter(|_| allows_evictions && !replaces);
     let disruption = if allows_evictions && exempt.is_none() {
         disruption(names, seen, pods, &cluster_id, replaces, now)
@@ -190,22 +193,15 @@ pub fn plan(cluster: &StreamCluster, names: &Names, seen: &Seen, now: Timestamp)
     if let Some(why) = recovery_obstacle {
         plan.report_blocked(Reason::PromotionRefused, &why);
     }
-
-    let deleted = claims::deleted_in_use(names, seen);
     if !deleted.is_empty() {
-        keep_pods(&mut plan, &deleted);
+        report_deleted_claims(&mut plan, &deleted);
     } else if spec.is_hibernated() {
         hibernate(&mut plan, &spec.storage, names, seen, now);
     }
     plan
 }
 
-/// Stops no pod whose volume would be deleted with it. The budget cannot tell pods apart.
-fn keep_pods(plan: &mut Plan, pods: &[String]) {
-    plan.replace.retain(|pod| !pods.contains(&pod.name));
-    plan.wanted.disruption = Disruption::default();
-    plan.wanted.exempt = None;
-
+fn report_deleted_claims(plan: &mut Plan, pods: &[String]) {
     let message = format!(
         "the volume claim of {} is deleted, and its data goes when the pod ends; no roll, restart or \
          hibernation stops that pod",

@@ -26,6 +26,7 @@ fn is_queued(cluster: &StreamCluster, operator: &str) -> bool {
         && cluster.metadata.deletion_timestamp.is_none()
         && !cluster.spec.paused
         && !cluster.spec.is_hibernated()
+        && !super::hibernation::is_held(cluster)
         && !is_halted
 }
 

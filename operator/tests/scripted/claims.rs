@@ -232,6 +232,10 @@ async fn an_invalid_template_stays_reported_and_does_not_prevent_a_hibernation()
     run(&world, 12).await;
     assert_eq!(world.server.get(SET).unwrap()["spec"]["replicas"], 0);
     assert_eq!(condition(&world.server.get(CLUSTER).unwrap(), "Stalled")["reason"], "Invalid");
+
+    world.server.change_spec(CLUSTER, "hibernated", json!(false));
+    run(&world, 1).await;
+    assert_eq!(world.server.get(SET).unwrap()["spec"]["replicas"], 3);
 }
 
 #[tokio::test]

@@ -175,7 +175,10 @@ impl World {
                 assert_eq!(host.disk_space(self.now), DiskSpace::Available, "broker {id}");
             }
             for &id in &undo.drained {
-                let has_left = self.metadata().is_some_and(|meta| meta.broker(id).is_none());
+                // A deposed controller may not know that the broker has joined.
+                let has_left = self
+                    .metadata()
+                    .is_some_and(|meta| id.0 <= meta.last_id && meta.broker(id).is_none());
                 if has_left && self.brokers().contains(&id) {
                     self.count("removed broker");
                     self.crash(id);

@@ -412,6 +412,11 @@ fn mistakes_that_found_something_pass() {
         world.settle();
         world.err(&[Mistake::Replicas, second]);
     }
+
+    // An empty disk takes the place of a voter while a reduction is being cancelled.
+    let mut world = World::new(1_623, 5, 3).varied();
+    world.settle();
+    world.err(&[Mistake::Replicas, Mistake::UnmountedVolumes]);
 }
 
 /// Returns the reasons for which partitions have moved.

@@ -292,7 +292,7 @@ impl Archiver {
         self.confirm_archive(archive).await
     }
 
-    /// Refuses a copy of the archive, which has the same id. Returns the claim.
+    /// Refuses a copy of the archive, which has the same id, and stops the uploads to it. Returns the claim.
     async fn check_url(&self, archive: u64) -> Result<Option<ArchiveClaim>, ArchiveError> {
         let claim = move |node: &mut Node| node.metadata().claim_to(archive).cloned();
         match self.host.in_shard(FIRST_SHARD, claim).await? {

@@ -80,9 +80,8 @@ impl Archiver {
             // A promoted cluster follows nothing, also if its settings no longer ask for the promotion.
             let is_ignored =
                 |at: &Standby| office.meta.recovery.is_none() || at.promotion.is_none();
-            let is_refused = self.standby.as_ref().is_some_and(is_ignored);
             if let Some(tracker) = &mut self.shared.lock().status {
-                tracker.ignores_standby = is_refused;
+                tracker.ignores_standby = self.standby.as_ref().is_some_and(is_ignored);
             }
             let outcome = self.take_point(&office.meta).await;
             if let Ok((point, _)) = &outcome {

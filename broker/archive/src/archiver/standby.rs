@@ -649,7 +649,10 @@ impl Archiver {
     /// number of this cluster's first point, and `last` the source's last one, or its fence.
     async fn note_missed_point(&self, first: u64, last: &Point) -> Result<(), ArchiveError> {
         let Some(first) = self.archive.find_point(first).await? else { return Ok(()) };
-        let promoted = self.archive.find_point(first.parent).await?;
+        let promoted = match self.archive.find_point(first.parent).await {
+            Err(error) if error.is_damage() => None,
+            found => found?,
+        };
         if self.lacks_much(promoted.as_ref().unwrap_or(&first), last) {
             let number = if last.replaced_by.is_empty() { last.number } else { last.parent };
             self.shared.lock().missed_point = Some(number);

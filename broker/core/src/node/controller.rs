@@ -83,6 +83,7 @@ pub(super) fn group_that_needs(
         let keeps_new = keeps_majority(group, group.replicas.iter(), remains);
         let keeps_with =
             |leader| keeps_majority(group, group.replicas.iter().chain([leader]), remains);
+        let is_cancelled = group.cancellation_id().is_some();
         let is_target = group.replica_on(broker).is_some_and(|replica| group.is_joining(&replica));
 
         // A group whose members change needs its former voters, too, because the new ones may be
@@ -91,6 +92,8 @@ pub(super) fn group_that_needs(
         let is_spared = match group.joining_from {
             0 => keeps_new,
             _ if is_led_without(RaftGroupId(**id)) => keeps_new || is_target && keeps_former(),
+            // A cancelled reduction may have removed any of the voters that it now wants back.
+            _ if is_cancelled && group.leaving.is_empty() => false,
             _ => keeps_new && keeps_former() && group.leaving.iter().all(keeps_with),
         };
         !is_spared

@@ -3,7 +3,7 @@
 use super::*;
 use crate::brokers::ClusterSnapshot;
 use crate::catch_up;
-use crate::cluster::seen::{ClaimSeen, PodSeen};
+use crate::cluster::seen::{ClaimSeen, PodSeen, Replacement};
 use std::sync::Arc;
 use weir_crds::StreamClusterSpec;
 use weir_proto::v1;
@@ -100,6 +100,13 @@ fn no_pod_is_stopped_whose_claim_somebody_has_deleted() {
         assert_eq!(plan.wanted.disruption, Disruption::default());
         assert_eq!(plan.outlook.cause.unwrap().reason, Reason::ClaimDeleted);
     }
+
+    // The held roll does not keep the broker from being replaced by a spare one.
+    let mut spared = Seen { claims: seen.claims, ..self::seen(4, snapshot(4)) };
+    spared.pods[2] = PodSeen { asks_replacement_of: Some("12".into()), ..seen.pods[2].clone() };
+    spared.claims[0].replacement =
+        Some(Replacement { cluster_id: "c1".into(), broker_id: 12, has_spare: true });
+    assert_eq!(decide(3, &spared).calls, [AdminCall::Drain { id: 12, name: NAMES().broker(2) }]);
 }
 
 #[test]

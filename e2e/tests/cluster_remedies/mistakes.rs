@@ -182,7 +182,17 @@ async fn lasting_findings_alert_and_name_their_remedies() -> anyhow::Result<()> 
     signal_in_pod(&pod, "weir-broker", Signal::CONT)?;
     alerts.count_is("WeirCriticalFinding", 0).await?;
 
-    cluster.change(json!({"archive": {"url": "file:///proc/archive"}})).await?;
+    let variables = [
+        "ENDPOINT=http://127.0.0.1:1",
+        "ALLOW_HTTP=true",
+        "ACCESS_KEY_ID=a",
+        "SECRET_ACCESS_KEY=b",
+    ];
+    let literals = variables.map(|variable| format!("--from-literal=AWS_{variable}")).join(" ");
+    kubectl(&format!("create secret generic closed-port {literals}")).await?;
+    cluster
+        .change(json!({"archive": {"url": "s3://archives/a", "secretName": "closed-port"}}))
+        .await?;
     alerts.names("WeirWarningFinding", "BucketUnreachable").await?;
     ensure!(describe("WeirWarningFinding").await?.contains("see BucketUnreachable in the runbook"));
     cluster.change(json!({"archive": null})).await?;

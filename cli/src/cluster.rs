@@ -64,8 +64,8 @@ pub(crate) enum Cluster {
   weir cluster drain 3 --cancel")]
     Drain {
         /// Name or id of the broker, as `weir cluster status` prints it.
-        #[arg(value_name = "ID", value_parser = BrokerRef::parse)]
-        broker: BrokerRef,
+        #[arg(value_parser = BrokerRef::parse)]
+        id: BrokerRef,
         /// End the drain, so that the broker remains and receives replicas again.
         #[arg(long)]
         cancel: bool,
@@ -121,7 +121,7 @@ pub(crate) async fn cluster(
                 )?,
             }
         }
-        Cluster::Drain { broker, cancel } => {
+        Cluster::Drain { id: broker, cancel } => {
             let cluster = client.connect(Duration::from_secs(10)).await?;
             let id =
                 broker.id_among(cluster.metadata.brokers.iter().filter(|at| at.phase != "lost"))?;

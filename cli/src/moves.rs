@@ -42,7 +42,7 @@ impl BrokerRef {
             Self::Id(id) => {
                 if let Some(other) = brokers.find(|at| at.name == id.to_string() && at.id != *id) {
                     anyhow::bail!(
-                        "{id} is ambiguous, because the broker {} has that name; write id:{id} or id:{}",
+                        "{id} is ambiguous, because it is also the name of the broker with the id {}; write id:{id} or id:{}",
                         other.id,
                         other.id
                     );

@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use weir_crds::Topic;
 use weir_e2e::invalid::{subscription, topic};
 use weir_e2e::load::Load;
@@ -62,6 +62,10 @@ async fn replaced(
     now.retain(|name, is| *is != before[name]);
     ensure!(now.iter().all(|(name, is)| is.0 != before[name].0 && is.1 != before[name].1));
     Ok(now.into_keys().collect())
+}
+
+async fn nodes(k: &Kubernetes) -> anyhow::Result<BTreeSet<String>> {
+    Ok(k.brokers().await?.into_iter().filter_map(|pod| pod.spec?.node_name).collect())
 }
 
 /// Drill: Deletion protection
@@ -160,6 +164,7 @@ async fn storage_of_another_class_and_a_smaller_size_replaces_all() -> anyhow::R
     let (k, load) = under_load().await?;
     let before = identities(&k).await?;
     volumes::make_class(&k.client, "other", false).await?;
+    let nodes_before = nodes(&k).await?;
     k.change_cluster(json!({"storage": {"className": "other", "size": "1Gi"}})).await?;
     for name in before.keys() {
         k.until_ok(&format!("{name} has a new volume"), LONG, async || {
@@ -173,6 +178,7 @@ async fn storage_of_another_class_and_a_smaller_size_replaces_all() -> anyhow::R
     }
     k.settled(3, LONG).await?;
     assert_eq!(replaced(&k, &before).await?.len(), 3);
+    assert_eq!(nodes(&k).await?, nodes_before, "the spare has kept a successor from its node");
     load.verify(&k, "another class and size").await.map(drop)
 }
 

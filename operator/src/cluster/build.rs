@@ -11,6 +11,7 @@ use super::names::{
 use super::network;
 use super::plan::Wanted;
 use super::seen::Seen;
+use super::surplus;
 use crate::context::Settings;
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdateStrategy};
 use k8s_openapi::api::core::v1::{
@@ -206,7 +207,7 @@ fn spread(cluster: &StreamCluster, names: &Names) -> Vec<TopologySpreadConstrain
         max_skew: 1,
         topology_key: key.to_owned(),
         when_unsatisfiable: format!("{when:?}"),
-        label_selector: Some(names.label_selector()),
+        label_selector: Some(surplus::others(names)),
         // otherwise the only node of a pool is an even spread, and no autoscaler adds one
         min_domains: is_required.then_some(DOMAINS_MIN),
         node_taints_policy: is_required.then(|| "Honor".to_owned()),
@@ -220,7 +221,7 @@ fn anti_affinity(names: &Names) -> Affinity {
     let apart = WeightedPodAffinityTerm {
         weight: 100,
         pod_affinity_term: PodAffinityTerm {
-            label_selector: Some(names.label_selector()),
+            label_selector: Some(surplus::others(names)),
             topology_key: HOST_LABEL.to_owned(),
             ..Default::default()
         },

@@ -34,6 +34,7 @@ pub mod security;
 pub mod seen;
 pub mod status;
 pub mod storage;
+mod surplus;
 mod template;
 pub mod upgrade;
 mod volumes;
@@ -226,6 +227,8 @@ async fn execute_plan(
         other => other,
     })?;
     volumes::mark(context, names, &plan.claims.steps).await?;
+    // before the claims, so that the spare is labelled when the successor is scheduled
+    let labelled = surplus::label(context, names, cluster.spec.brokers, seen).await;
     // a claim that cannot be deleted must not block the other steps
     let deleted = volumes::delete(context, cluster, names, &plan.claims.steps).await;
     // a Service that is refused, such as one with a taken node port, must not keep brokers from starting
@@ -279,6 +282,7 @@ async fn execute_plan(
     }
     exposed?;
     grown?;
+    labelled?;
     deleted?;
     renewed?;
     has_changed |= results.made > 0;

@@ -6,6 +6,7 @@ use super::names::{
     OUTDATED_ANNOTATION, REMOVED_ANNOTATION, REPLACED_ANNOTATION, REPLACEMENT_ANNOTATION,
     STORAGE_ANNOTATION,
 };
+use super::surplus::SURPLUS_LABEL;
 use crate::brokers::ClusterSnapshot;
 use crate::reason::Blocked;
 use k8s_openapi::api::apps::v1::StatefulSet;
@@ -75,6 +76,8 @@ pub struct PodSeen {
     pub archive_access: Option<String>,
     /// The broker's container has no memory limit.
     pub lacks_memory_limit: bool,
+    /// It is left out of the spread over zones and nodes.
+    pub has_surplus_label: bool,
     /// An administrator asks for a restart.
     pub asks_restart: bool,
     /// An administrator asks to replace the broker with this id.
@@ -284,6 +287,7 @@ impl PodSeen {
             too_old: too_old(pod).filter(|_| !ready),
             lacks_memory_limit: lacks_memory_limit(pod),
             archive_access: pod.annotations().get(ACCESS_ANNOTATION).cloned(),
+            has_surplus_label: pod.labels().contains_key(SURPLUS_LABEL),
             asks_restart: pod.annotations().contains_key(RESTART_ANNOTATION),
             asks_replacement_of: pod.annotations().get(REPLACE_ANNOTATION).cloned(),
         }

@@ -42,7 +42,8 @@ const ASK_EVERY: Duration = Duration::from_secs(5);
 const CLUSTER: &str = "cluster";
 /// File with [`FORMAT`].
 const FORMAT_FILE: &str = "format";
-/// File that requests to rename the store at the next start. It contains the reason.
+/// File in a store that requests to rename it at the next start. It contains the reason. Versions up
+/// to 0.3.0 write it beside the store.
 const REMOVED: &str = "removed";
 /// File with the reason why the previous store was renamed.
 const WHY_RENAMED: &str = "rename-reason";
@@ -242,7 +243,7 @@ pub fn exit_after_removal(data: &Path, broker: u64, why: &str) -> ! {
         "weir-broker: broker {broker} {why}; the next start renames its store, \
          and the broker can then join again under a new id"
     ));
-    mark_and_exit(&data.join(REMOVED), &format!("broker {broker} {why}"))
+    mark_and_exit(&database(data).join(REMOVED), &format!("broker {broker} {why}"))
 }
 
 /// Exits because the call of a later member has shown the store to be an old copy. The next starts
@@ -318,11 +319,7 @@ pub async fn open(
         Err(error) => return Err(error.into()),
     }
     let path = database(data);
-    if let Some(why) = read(data, REMOVED).map_err(anyhow::Error::msg)? {
-        retire(data, &why)?;
-        std::fs::remove_file(data.join(REMOVED))?;
-        sync_parent(&data.join(REMOVED))?;
-    }
+    retire_if_removed(data)?;
     let open = |accepted| {
         let path = path.clone();
         tokio::task::spawn_blocking(move || {
@@ -414,7 +411,6 @@ fn remedy(data: &Path) -> String {
 /// Monitors the store for damage. Once other brokers can replace it, the process exits, and the
 /// next start renames the store. Until then the broker serves what can be read.
 pub async fn watch(
-    data: PathBuf,
     store: Weak<RocksStore>,
     driver: Driver,
     metrics: Arc<Metrics>,
@@ -433,11 +429,6 @@ pub async fn watch(
         metrics.store.blob_bytes.set((store.blob_bytes() + store.payload_bytes().held) as i64);
         metrics.store.set_stalled(statistics.stalled.unwrap_or_default());
 
-        // The open files of a deleted store still take writes, which end with the process.
-        let current = database(&data).join("CURRENT");
-        if matches!(current.try_exists(), Ok(false)) {
-            store.note_damage(&format!("{} was deleted", current.display()));
-        }
         let damage = store.damage().map(str::to_owned);
         drop(store);
 
@@ -460,6 +451,22 @@ pub async fn watch(
         }
         tokio::time::sleep(ASK_EVERY).await;
     }
+}
+
+/// Renames the store of a broker that has exited after its removal.
+fn retire_if_removed(data: &Path) -> anyhow::Result<()> {
+    let reason_in = |folder: &Path| read(folder, REMOVED).map_err(anyhow::Error::msg);
+    let Some(why) = reason_in(data)?.or(reason_in(&database(data))?) else { return Ok(()) };
+    retire(data, &why)?;
+
+    // A person may put the renamed store back.
+    let renamed = renamed_stores(data).pop().map(|(_, store)| store);
+    let markers = renamed.iter().map(PathBuf::as_path).chain([data]).map(|at| at.join(REMOVED));
+    for marker in markers.filter(|marker| marker.exists()) {
+        std::fs::remove_file(&marker)?;
+        sync_parent(&marker)?;
+    }
+    Ok(())
 }
 
 /// Renames the store of a data folder.
@@ -553,6 +560,26 @@ mod tests {
             std::fs::remove_dir(&path).unwrap();
         }
         assert_eq!((cluster_id(data.path()), check(data.path())), (String::new(), Ok(())));
+    }
+
+    #[test]
+    fn a_removal_renames_only_the_store_that_it_concerns_and_only_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, store) = (folder.path(), database(folder.path()));
+        let removed = data.join("removed-store");
+        std::fs::create_dir(&store).unwrap();
+        std::fs::create_dir(&removed).unwrap();
+        write_synced(&removed.join(REMOVED), "why").unwrap();
+        let is_renamed = || retire_if_removed(data).map(|()| !store.exists()).unwrap();
+
+        assert!(!is_renamed());
+        std::fs::rename(&removed, &store).unwrap();
+        assert!(is_renamed());
+        std::fs::rename(data.join("db.renamed-1"), &store).unwrap();
+        assert!(!is_renamed());
+
+        write_synced(&data.join(REMOVED), "by an earlier version").unwrap();
+        assert!(is_renamed() && !data.join(REMOVED).exists());
     }
 
     #[test]

@@ -9,6 +9,7 @@ pub mod config;
 pub mod data_dir;
 mod data_loss;
 mod database_garbage;
+mod deleted_files;
 pub mod disk_space;
 pub mod export;
 pub mod files;
@@ -386,7 +387,8 @@ fn spawn_monitors(
     exit::spawn("the collector of payload files", collector);
     exit::spawn("the scrub", scrub::run(engine.clone(), store(), data.to_owned()));
     exit::spawn("the disk-space monitor", reserve.watch(driver(), store(), metrics()));
-    let monitor = data_dir::watch(data.to_owned(), store(), driver(), metrics(), can_replace);
+    exit::spawn("the search for deleted files", deleted_files::watch(store(), data.to_owned()));
+    let monitor = data_dir::watch(store(), driver(), metrics(), can_replace);
     exit::spawn("the store monitor", monitor);
     let audited = metrics();
     exit::spawn("the audit log", async move { audited.audit.write_counts().await });
@@ -524,6 +526,7 @@ impl Running {
         self.clients.drain().await;
         let _ = tokio::time::timeout(Duration::from_secs(10), self.driver.stop()).await;
         if let Some(store) = self.store.upgrade() {
+            deleted_files::check_before_stop(store.clone()).await;
             store.stop_background_work();
         }
 

@@ -54,10 +54,14 @@ pub fn request(Scrub { data }: &Scrub) -> anyhow::Result<()> {
     let is_broker = data_dir::database(data).try_exists().unwrap_or(true);
     ensure!(is_broker, "{} is not the folder of a broker", data.display());
 
-    let file = data.join(REQUEST);
-    std::fs::write(&file, "").with_context(|| format!("cannot create {}", file.display()))?;
+    leave_request(data)?;
     output::note("requested; the broker's log says when the scrub has read all logs");
     Ok(())
+}
+
+pub(crate) fn leave_request(data: &Path) -> anyhow::Result<()> {
+    let file = data.join(REQUEST);
+    std::fs::write(&file, "").with_context(|| format!("cannot create {}", file.display()))
 }
 
 /// What a restart continues with. Times count while the broker runs.

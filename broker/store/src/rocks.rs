@@ -18,6 +18,7 @@
 
 mod collect;
 mod cuts;
+mod deletions;
 mod ends;
 mod entries;
 mod garbage;
@@ -93,6 +94,7 @@ pub struct RocksStore {
     logs: torn::Found,
     damage: OnceLock<String>,
     failed_reads: Mutex<FailedReads>,
+    seen_files: Mutex<deletions::Seen>,
     payloads: Payloads,
     writes_payload_files: AtomicBool,
     /// A round locks an appender, `log_rows` and `turn` in this order.
@@ -240,6 +242,7 @@ impl RocksStore {
             logs,
             damage: damage.map_or_else(OnceLock::new, OnceLock::from),
             failed_reads: Mutex::default(),
+            seen_files: Mutex::default(),
             payloads: payloads.map_err(|error| file_error(path, &error))?,
             writes_payload_files: AtomicBool::new(false),
             appenders: Appenders::default(),

@@ -97,6 +97,44 @@ fn a_database_without_its_current_or_manifest_file_is_damaged_until_the_file_is_
 }
 
 #[test]
+fn a_log_that_is_deleted_while_it_is_open_is_replaced_without_a_loss() {
+    for is_idle in [false, true] {
+        let folder = tempfile::tempdir().unwrap();
+        let store = begin(folder.path());
+        append(&store, 2, 12, 500);
+        assert!(!store.replace_deleted_log().unwrap());
+        if is_idle {
+            store.flush().unwrap();
+            assert!(!store.replace_deleted_log().unwrap(), "RocksDB has deleted its own log");
+        }
+
+        let all = std::fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().path());
+        for log in all.filter(|file| file.extension().is_some_and(|ending| ending == "log")) {
+            std::fs::remove_file(log).unwrap();
+        }
+        assert!(store.replace_deleted_log().unwrap());
+        append(&store, 12, 22, 500);
+        assert!(!store.replace_deleted_log().unwrap());
+
+        drop(store);
+        assert_eq!(last_index(&RocksStore::open(folder.path()).unwrap()), 21);
+    }
+}
+
+#[test]
+fn a_table_that_is_deleted_while_it_is_open_is_found() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = begin(folder.path());
+    append(&store, 2, 12, 500);
+    store.compact().unwrap();
+    assert_eq!(store.deleted_table(), None);
+
+    let table = files(folder.path(), "sst").pop().unwrap();
+    std::fs::remove_file(&table).unwrap();
+    assert_eq!(store.deleted_table(), Some(table));
+}
+
+#[test]
 fn a_truncated_or_deleted_log_is_refused_with_the_size_of_the_loss_until_it_is_restored() {
     for how in ["cut", "removed"] {
         let folder = tempfile::tempdir().unwrap();

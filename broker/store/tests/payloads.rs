@@ -543,6 +543,24 @@ fn a_start_names_the_entries_of_a_short_file_and_their_rows_identify_their_copie
 }
 
 #[test]
+fn a_file_that_is_deleted_while_it_is_open_gets_no_further_payload() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = begin(folder.path());
+    fill(&store, 1..4);
+    assert!(store.abandon_deleted_payload_files().is_empty() && read(&store, KEPT, 2).is_ok());
+
+    let deleted = files(folder.path(), "payload");
+    deleted.iter().for_each(|file| fs::remove_file(file).unwrap());
+    assert_eq!(store.abandon_deleted_payload_files(), deleted);
+    assert!(store.abandon_deleted_payload_files().is_empty());
+    assert!(matches!(read(&store, KEPT, 2), Err(StoreError::Damaged { .. })));
+
+    fill(&store, [4]);
+    drop(store);
+    assert_eq!(read(&open(folder.path()), KEPT, 4), Ok(()));
+}
+
+#[test]
 fn a_repaired_payload_is_not_appended_to_a_file_that_has_disappeared() {
     let folder = tempfile::tempdir().unwrap();
     let store = begin(folder.path());

@@ -76,6 +76,11 @@ impl Payloads {
         self.next_file.fetch_max(file, Ordering::Relaxed);
     }
 
+    /// Lets the next read open a file again.
+    pub(crate) fn close(&self, file: u64) {
+        self.reader.close(file);
+    }
+
     /// Deletes a file. Returns it if it keeps its blocks until it is truncated or dropped.
     pub(crate) fn delete(&self, file: u64) -> io::Result<Option<std::fs::File>> {
         let path = self.path(file);

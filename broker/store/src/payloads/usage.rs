@@ -137,6 +137,12 @@ impl Usage {
         sum(self.files.values())
     }
 
+    /// Files that have been there since opening, and may have live records.
+    pub(crate) fn in_use(&self) -> impl Iterator<Item = u64> {
+        let written = self.files.iter().filter(|(_, usage)| usage.bytes.held > 0);
+        written.map(|(file, _)| *file).filter(|file| !self.unused.contains(file))
+    }
+
     /// Files that are known to have no live record.
     pub(crate) fn unused(&self) -> impl Iterator<Item = u64> {
         self.unused.iter().copied()

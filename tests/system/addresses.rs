@@ -179,6 +179,27 @@ async fn copies_of_all_volumes_at_other_addresses_never_call_the_original() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn copies_of_a_majority_never_call_the_member_that_was_not_copied() {
+    let mut brokers = Brokers::formed().await;
+    brokers.succeeds("topic create later --replicas 3").await;
+    brokers.running.clear();
+    let original = TcpListener::bind(brokers.at[2].peer).unwrap();
+
+    brokers.at = [(); 3].map(|()| Addresses::free());
+    for _restart in 0..2 {
+        (0..2).for_each(|broker| brokers.start(broker, &[0, 1]));
+        brokers.succeeds("publish t copied").await;
+        brokers.has_finding("has not announced an address").await;
+    }
+    original.set_nonblocking(true).unwrap();
+    assert_eq!(original.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+
+    // It was a move after all.
+    brokers.start(2, &[0, 1, 2]);
+    brokers.succeeds("cluster health").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_copy_gives_its_clients_no_address_of_the_original() {
     let mut live = Brokers::formed().await;
     let mut copies = Brokers::new();
@@ -485,4 +506,20 @@ async fn a_broker_whose_folder_is_emptied_reports_a_damaged_store() {
     brokers.succeeds("topic create single --replicas 1 --partitions 3").await;
     fs::remove_dir_all(brokers.volume(0).join("db")).unwrap();
     brokers.has_finding("StoreDamaged").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clean_up_of_log_files_under_a_running_broker_loses_nothing() {
+    let mut brokers = Brokers::new();
+    brokers.start_logged(0, brokers.command(0, &[]));
+    brokers.succeeds("topic create t --replicas 1 --partitions 1").await;
+
+    for log in files(&brokers.volume(0).join("db"), "log") {
+        fs::remove_file(log).unwrap();
+    }
+    brokers.succeeds("publish t kept").await;
+    brokers.logs(0, "its writes are saved").await;
+
+    brokers.start(0, &[]);
+    assert!(brokers.succeeds("consume --topic t --until-end").await.contains("kept"));
 }

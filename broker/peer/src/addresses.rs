@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use weir_core::ids::BrokerId;
 use weir_core::machine::metadata::state::{Broker, MetadataState};
 
-/// The stored address of a member, and the configured one that replaces it.
+/// The stored address of a member, and the configured one that replaces it, which may be empty.
 type Replacement = (String, String);
 
 /// Corrects the addresses in the metadata. Clones share what they know.
@@ -19,7 +19,8 @@ pub struct PeerAddresses {
 impl PeerAddresses {
     /// Lets the configured `peers` replace the `stored` addresses if they are newer, which they are if
     /// they know that this broker has moved. It may run on a copy of a volume, and the original cluster
-    /// at the stored addresses would take it for its member.
+    /// at the stored addresses would take it for its member. If all peers have moved, the members
+    /// that are not among them have no address until they call.
     ///
     /// Returns the replaced addresses. The next start must get them as `left`, because the metadata
     /// may no longer show the move.
@@ -36,18 +37,31 @@ impl PeerAddresses {
                 && configured(&me.name).is_some_and(|at| *at != before.peer_address)
         });
 
+        let has_stayed = |member: &Broker| configured(&member.name) == Some(&member.peer_address);
+        let have_all_moved = has_moved && !stored.brokers.values().any(has_stayed);
+
         let replacement = |member: &Broker| {
             let old = &member.peer_address;
-            let new =
-                if member.name == me.name { &me.peer_address } else { configured(&member.name)? };
-            let is_left = !old.is_empty() && new != old && (has_moved || left.contains(old));
-            is_left.then(|| (BrokerId(member.id), (old.clone(), new.clone())))
+            let (new, is_newer) = match configured(&member.name) {
+                _ if member.name == me.name => (me.peer_address.as_str(), has_moved),
+                Some(new) => (new.as_str(), has_moved),
+                None => ("", have_all_moved),
+            };
+            let is_left = !old.is_empty() && new != old && (is_newer || left.contains(old));
+            if is_left && new.is_empty() {
+                tracing::warn!(
+                    member = member.name,
+                    "all --peers have moved, so this may be a copy of a volume; a member that is not \
+                     among them is not called until you add it, or it calls"
+                );
+            }
+            is_left.then(|| (BrokerId(member.id), (old.clone(), new.to_owned())))
         };
         let all = stored.brokers.values().filter_map(replacement);
         self.replaced.get_or_init(|| all.collect()).values().map(|(old, _)| old.clone()).collect()
     }
 
-    /// Returns the address of a member.
+    /// Returns the address of a member; empty if it has none.
     pub(crate) fn of(&self, member: &Broker) -> String {
         self.replacement_of(member).unwrap_or(&member.peer_address).clone()
     }
@@ -103,6 +117,21 @@ mod tests {
         assert_eq!(restarted.begin(&me, &peers, &stored, &left), ["live-2".to_owned()].into());
         assert_eq!(restarted.of(&other), "copy-2");
         assert!(restarted.is_outdated(&other) && !restarted.is_outdated(&me));
+    }
+
+    #[test]
+    fn a_member_beyond_the_peers_is_avoided_only_if_all_of_those_have_moved() {
+        let live = [broker(1, "live-1"), broker(2, "live-2"), broker(3, "live-3")];
+        let stored = MetadataState::form("c", &live);
+        let address_of_third = |second: &str| {
+            let peers = [("b1".into(), "new-1".into()), ("b2".into(), second.to_owned())];
+            let addresses = PeerAddresses::default();
+            addresses.begin(&broker(1, "new-1"), &peers, &stored, &BTreeSet::new());
+            addresses.of(&live[2])
+        };
+
+        assert_eq!(address_of_third("new-2"), "");
+        assert_eq!(address_of_third("live-2"), "live-3");
     }
 
     #[test]

@@ -103,8 +103,8 @@ impl Formation {
 
     /// Peer addresses of the other brokers by name: the configured ones, and further ones in `meta`.
     pub fn addresses_with(&self, meta: &MetadataState) -> BTreeMap<String, String> {
-        let members = meta.brokers.values().filter(|member| !member.peer_address.is_empty());
-        let members = members.map(|member| (member.name.clone(), member.peer_address.clone()));
+        let members = meta.brokers.values().map(|at| (at.name.clone(), self.addresses.of(at)));
+        let members = members.filter(|(_, address)| !address.is_empty());
         members.chain(self.others()).filter(|(name, _)| *name != self.me.name).collect()
     }
 

@@ -33,7 +33,8 @@ impl Obstacle {
             }
             Self::NoMember(cluster) => tracing::warn!(
                 cluster,
-                "the disk is empty and no broker of the cluster answers; waiting to join it"
+                "the disk is empty and no broker of the cluster answers; waiting to join it. If all its \
+                 data is lost, begin a new cluster with empty folders and without --cluster-id"
             ),
             Self::Refused(error) => tracing::warn!(error, "cannot join the cluster yet; retrying"),
             Self::TwoHistories(one, other) => tracing::error!(

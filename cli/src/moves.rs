@@ -143,3 +143,21 @@ pub(crate) async fn cancel(
     output.done(format_args!("the move of partition {partition} of {topic} is cancelled"), json)?;
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_that_is_the_name_of_another_broker_needs_its_prefix() {
+        let brokers = [(1, "0"), (2, "1"), (3, "3")].map(|(id, name)| v1::Broker {
+            id,
+            name: name.to_owned(),
+            ..Default::default()
+        });
+        let id = |text| BrokerRef::parse(text).unwrap().id_among(brokers.iter());
+
+        assert!(id("1").unwrap_err().to_string().ends_with("write id:1 or id:2"));
+        assert_eq!(["id:1", "2", "3"].map(|text| id(text).unwrap()), [1, 2, 3]);
+    }
+}

@@ -362,6 +362,18 @@ fn every_dashboard_is_tested_and_has_the_variable_cluster_and_links_to_the_other
 }
 
 #[test]
+fn the_topic_dashboard_ranks_the_partitions_that_it_draws() {
+    let board = dashboard("topic");
+    let targets =
+        board["panels"].as_array().unwrap().iter().flat_map(|at| at["targets"].as_array());
+    let is_by_partition = |at: &&Value| at["legendFormat"] == "{{topic}}/{{partition}}";
+    let by_partition = Vec::from_iter(targets.flatten().filter(is_by_partition));
+
+    assert_eq!(by_partition.len(), 4);
+    assert!(by_partition.iter().all(|at| at["expr"].as_str().unwrap().contains("topk(20,")));
+}
+
+#[test]
 #[ignore = "needs Prometheus: make e2e"]
 fn alerts_fire_in_their_test_cases_and_not_in_similar_ones() -> anyhow::Result<()> {
     run(Command::new("promtool").args(["check", "rules"]).arg(chart().join("rules.yaml")))?;

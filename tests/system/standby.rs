@@ -465,35 +465,69 @@ async fn a_rehearsal_in_the_bucket_of_another_cluster_is_refused() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rehearsal_calls_no_push_endpoint_until_it_is_kept() {
-    let buckets = [Bucket::create(), Bucket::create()];
-    let source = Site::primary(1, &buckets[0]).await;
+async fn subscribe_pushed(source: &Site) {
     let endpoint = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}/", endpoint.local_addr().unwrap());
     let push = Some(v1::Push { endpoint, ..Default::default() });
     let pushed = v1::SubscriptionSpec { push, ..spec("t", v1::SubscriptionMode::Shared) };
     subscribe(&source.client, "s", pushed).await.unwrap();
+}
+
+async fn withholds_pushes(site: &Site) -> Option<bool> {
+    let logs = site.client.describe(&["t".to_owned()]).await.unwrap_or_default();
+    let status = logs.iter().flat_map(|log| &log.subscriptions).next();
+    status.map(|status| status.push_refusal.contains("rehearsal"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rehearsal_calls_no_push_endpoint_until_it_is_kept() {
+    let buckets = [Bucket::create(), Bucket::create()];
+    let source = Site::primary(1, &buckets[0]).await;
+    subscribe_pushed(&source).await;
 
     let rehearsal = Site::standby(1, &buckets[1], &source).await;
     rehearsal.catches_up_with(&source).await;
-    let (code, _, error) = run(&rehearsal.cluster, &["backup", "-"], "");
-    assert!(code == 1 && error.contains("is a standby"), "{error}");
+    for command in [&["backup", "-"][..], &["publish", "t", "x"]] {
+        let (code, _, error) = run(&rehearsal.cluster, command, "");
+        assert!(code != 0 && error.contains("is a standby"), "{error}");
+    }
     rehearsal.promote(&source, "exact", None);
     rehearsal.serves().await;
 
-    let is_withheld = async || {
-        let logs = rehearsal.client.describe(&["t".to_owned()]).await.unwrap_or_default();
-        let status = logs.iter().flat_map(|log| &log.subscriptions).next();
-        status.map(|status| status.push_refusal.contains("rehearsal"))
-    };
+    let is_withheld = async || withholds_pushes(&rehearsal).await;
     eventually_is("the rehearsal refuses", Some(true), is_withheld).await;
     rehearsal.configure(json!({"standby": {"source": {"url": source.url}}}));
     rehearsal.refuses_promotion("so it is no standby").await;
     assert_eq!(is_withheld().await, Some(true));
 
+    rehearsal.promote(&source, "exact", Some(&source.id));
+    let is_refused = |status: &ArchiveStatus| status.message.contains("without replacing");
+    let refused = status_shows(&rehearsal.client, "its fence is refused", is_refused).await;
+    let later = refused.newest.map_or(0, |point| point.number) + LATER_POINTS;
+    let has_gone_on = |status: &ArchiveStatus| status.newest.is_some_and(|at| at.number >= later);
+    status_shows(&rehearsal.client, "its points continue", has_gone_on).await;
+    assert_eq!(is_withheld().await, Some(true));
+
     rehearsal.configure(json!({}));
     eventually_is("it is an ordinary cluster", Some(false), is_withheld).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_successor_calls_the_push_endpoints_of_the_cluster_that_it_replaces() {
+    let buckets = [Bucket::create(), Bucket::create()];
+    let source = Site::primary(1, &buckets[0]).await;
+    subscribe_pushed(&source).await;
+    let successor = Site::standby(1, &buckets[1], &source).await;
+    successor.catches_up_with(&source).await;
+
+    successor.promote(&source, "exact", Some(&source.id));
+    successor.serves().await;
+    points_continue(&successor.client, LATER_POINTS).await;
+    eventually_is("it pushes", Some(false), async || withholds_pushes(&successor).await).await;
+
+    successor.promote(&source, "exact", None);
+    points_continue(&successor.client, LATER_POINTS).await;
+    assert_eq!(withholds_pushes(&successor).await, Some(false));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -363,14 +363,19 @@ async fn publish_backlog(client: &Client, filler: &[u8], count: u64) {
     for offset in 0..count {
         let value = [&offset.to_be_bytes()[..], filler].concat();
         let record = Record { value: Some(value.into()), ..Default::default() };
-        let outcome = eventually("the disks have space", async || {
-            match producer.send(record.clone()).await.unwrap().await {
-                Err(error) if error.reason() == "DISK_FULL" => Err(error),
-                outcome => Ok(outcome),
-            }
-        });
-        assert_eq!(outcome.await.unwrap().offset, offset);
+        assert_eq!(send_once_it_fits(&producer, record).await, offset);
     }
+}
+
+/// Returns the record's offset.
+async fn send_once_it_fits(producer: &Producer, record: Record) -> u64 {
+    let outcome = eventually("the disks have space", async || {
+        match producer.send(record.clone()).await.unwrap().await {
+            Err(error) if error.reason() == "DISK_FULL" => Err(error),
+            outcome => Ok(outcome),
+        }
+    });
+    outcome.await.unwrap().offset
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -389,6 +394,32 @@ async fn records_without_a_local_limit_leave_a_disk_that_fills_up() {
     let mut offsets = Vec::new();
     read_from(&client, "backlog", 0, |message| offsets.push(message.offset)).await.unwrap();
     assert_eq!(offsets, Vec::from_iter(0..twice_the_disk));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root: make archive"]
+async fn a_disk_that_fills_up_with_many_small_partitions_starts_their_uploads() {
+    let bucket = Bucket::create();
+    let builder = Cluster::builder().brokers(1).arg("--archive").arg(bucket.path());
+    let _disk = SmallDisk::mount(builder.data.path().to_owned(), DISK_MIB);
+    let (_cluster, client) = launch(builder.arg("--archive-interval=1s"));
+    // No partition gets enough for a segment of its own accord.
+    make_topic(&client, "backlog", 100, 1).await;
+
+    let producer = Producer::open(&client, "backlog", Default::default()).await.unwrap();
+    let value = Vec::from_iter((0..LARGE_BYTES).map(|_| fastrand::u8(..)));
+    for number in 0..LARGE_RECORDS / 9 {
+        let key = Some(number.to_string().into());
+        send_once_it_fits(
+            &producer,
+            Record { key, value: Some(value.clone().into()), ..Default::default() },
+        )
+        .await;
+    }
+
+    let partitions = client.describe(&["backlog".to_owned()]).await.unwrap();
+    assert_eq!(partitions.iter().map(|at| at.high_watermark).sum::<u64>(), LARGE_RECORDS / 9);
+    assert!(partitions.iter().any(|at| at.cold_end_offset > Some(0)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

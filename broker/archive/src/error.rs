@@ -15,6 +15,9 @@ const FULL_TEXTS: [&str; 5] = [
 /// How stores and file systems refuse a key.
 const DENIED_TEXTS: [&str; 3] = ["401 Unauthorized", "403 Forbidden", "Permission denied"];
 
+/// How S3 and Azure refuse to read an object in an offline storage class.
+const OFFLINE_TEXTS: [&str; 2] = ["InvalidObjectState", "BlobArchived"];
+
 /// A failure to read or write the archive.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ArchiveError {
@@ -80,6 +83,11 @@ impl ArchiveError {
     /// Returns true if the store has answered, and refuses the credentials.
     pub(crate) fn is_denied(&self) -> bool {
         matches!(self, Self::Bucket(text) if DENIED_TEXTS.iter().any(|denied| text.contains(denied)))
+    }
+
+    /// Returns true if an object must be restored from an offline storage class before it is read.
+    pub fn is_offline(&self) -> bool {
+        matches!(self, Self::Bucket(text) if OFFLINE_TEXTS.iter().any(|code| text.contains(code)))
     }
 
     /// Returns true if a retry cannot help, because an object is damaged or missing.

@@ -63,7 +63,8 @@ impl Archive {
         self.find_point(number).await?.ok_or_else(|| ArchiveError::missing(&point_key(number)))
     }
 
-    pub(crate) async fn find_point(&self, number: u64) -> Result<Option<Point>, ArchiveError> {
+    /// Reads a point if it exists.
+    pub async fn find_point(&self, number: u64) -> Result<Option<Point>, ArchiveError> {
         self.object(&point_key(number)).await
     }
 

@@ -90,7 +90,7 @@ impl Supervisor {
             if partitions.is_empty() {
                 continue;
             }
-            if settings.is_rehearsal && cluster.is_promoted() {
+            if cluster.may_be_rehearsal() {
                 refusals.insert(subscription.name.clone(), crate::rules::REHEARSAL);
                 continue;
             }

@@ -70,6 +70,12 @@ impl Client {
             return Ok(topic.clone());
         }
         self.check_access(action, Object::Topic(name.to_owned())).await?;
+
+        let role = self.cluster().metadata.archive.as_ref().map(v1::ArchiveStatus::role);
+        if role == Some(v1::ArchiveRole::Standby) {
+            let message = format!("topic {name} does not exist here: the cluster is a standby");
+            return Err(Error::missing("NO_TOPIC", message));
+        }
         Err(Error::no_topic(name))
     }
 

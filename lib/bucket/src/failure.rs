@@ -241,6 +241,7 @@ mod tests {
             ("503 Service Unavailable", "Other", FailureKind::Transient),
             ("429 Too Many Requests", "Other", FailureKind::Transient),
             ("400 Bad Request", "RequestTimeout", FailureKind::Transient),
+            ("400 Bad Request", "KMS.ThrottlingException", FailureKind::Transient),
             ("400 Bad Request", "InvalidRequest", FailureKind::Permanent),
             ("501 Not Implemented", "NotImplemented", FailureKind::Permanent),
             // from the service that issues credentials, so it says nothing about the object

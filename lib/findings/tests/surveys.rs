@@ -378,3 +378,12 @@ fn a_leaving_replica_does_not_hide_a_silent_one_that_stays() {
     survey.silent.insert(3, "refused".into());
     assert!(survey.is_under_replicated(&partition));
 }
+
+#[test]
+fn a_leaving_replica_counts_for_its_broker() {
+    let mut survey = healthy();
+    let moving = &mut survey.metadata.topics[0].partitions[0];
+    (moving.replicas, moving.leaving) = (vec![1, 2], vec![3]);
+
+    assert_eq!(survey.brokers()[2].replicas, 2);
+}

@@ -101,7 +101,6 @@ impl Settings {
             balancing,
             archive_url: archive.map(|archive| archive.url),
             is_standby: standby.is_some(),
-            is_rehearsal: standby.is_some_and(|at| at.replaces.is_none()),
         }
     }
 

@@ -30,8 +30,6 @@ pub struct EngineSettings {
     pub archive_url: Option<String>,
     /// Whether the file has the section `standby`.
     pub is_standby: bool,
-    /// Whether that section names no cluster to replace, so that its source keeps running.
-    pub is_rehearsal: bool,
 }
 
 impl EngineSettings {

@@ -460,6 +460,19 @@ impl World {
         }
     }
 
+    /// A volume may return after an empty disk has taken its name. The other brokers refuse its id
+    /// then, so that it starts again without data.
+    pub(crate) fn restart_disowned(&mut self) {
+        let Some(meta) = self.metadata() else { return };
+        for id in self.brokers() {
+            let host = &self.hosts[&id];
+            let has_successor = meta.broker_named(&host.name).is_some_and(|named| named.id > id.0);
+            if has_successor && host.node().is_some() {
+                self.start_without_data(id);
+            }
+        }
+    }
+
     /// Starts a broker that has received its id.
     pub(crate) fn joined(&mut self, name: &str, asked: u32, id: BrokerId) {
         let Some(at) = self.joining.iter().position(|j| j.name == name && j.asked == asked) else {

@@ -130,6 +130,7 @@ impl World {
             }
             self.run(500, Faults::None);
             self.heal();
+            self.restart_disowned();
             self.repair_awaited_bucket();
             let waited = self.now - begun;
             assert!(

@@ -417,6 +417,11 @@ fn mistakes_that_found_something_pass() {
     let mut world = World::new(1_623, 5, 3).varied();
     world.settle();
     world.err(&[Mistake::Replicas, Mistake::UnmountedVolumes]);
+
+    // A volume returns after an empty disk has taken its name.
+    let mut world = World::new(217, 5, 3).varied().with_shards(ShardCount::Fixed(1));
+    world.settle();
+    world.err(&[Mistake::OldVolume, Mistake::UnmountedVolumes]);
 }
 
 /// Returns the reasons for which partitions have moved.

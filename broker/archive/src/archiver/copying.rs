@@ -133,7 +133,7 @@ impl Archiver {
         source: &Archive,
         point: &Point,
     ) -> Result<(), ArchiveError> {
-        match self.find_all_segments(point).await {
+        match self.find_all_segments(&self.bulk_reader(), point).await {
             Err(error) if error.is_damage() => {
                 self.host.report(Event::Failed("find a copied object", error));
             }
@@ -143,7 +143,7 @@ impl Archiver {
         let (named, _) = self.copy_journals(source, point, None).await?;
         let own = Copied { sizes: Some(self.archive.sizes(SEGMENTS).await?), ..Default::default() };
         self.copy_segments(source, point, &named, &own).await?;
-        self.find_all_segments(point).await
+        self.find_all_segments(&self.bulk_reader(), point).await
     }
 
     /// Follows the pieces of each group back to a base, or to the earlier point. Also returns the

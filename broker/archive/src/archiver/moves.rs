@@ -3,14 +3,15 @@
 use super::Archiver;
 use super::messages::{ColdGroup, QuestionKind, ReplyKind};
 use super::ownership::Newest;
-use crate::ArchiveError;
 use crate::format::{GroupRecord, Point, Root, SEGMENTS, STANDBYS, standby_key};
+use crate::{Archive, ArchiveError};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeSet;
 use weir_core::ids::{BrokerId, RaftGroupId};
 use weir_core::machine::metadata::command::{ClaimArchive, CommandKind};
 use weir_core::machine::metadata::state::{ArchiveClaim, Assignment, MetadataState};
+use weir_core::recovery::takeover::RecoveredGroup;
 
 /// Time for the answer of a broker.
 const ANSWER_MS: u64 = 2_000;
@@ -182,7 +183,7 @@ impl Archiver {
             }
             _ if newest.number + 1 < claim.number => "its last points are missing".to_owned(),
             None => return Ok(()),
-            Some(point) => match self.find_all_segments(point).await {
+            Some(point) => match self.find_all_segments(&self.bulk_reader(), point).await {
                 Err(error) if error.is_damage() => error.to_string(),
                 other => return other,
             },
@@ -226,13 +227,14 @@ impl Archiver {
     }
 
     /// Fails unless the bucket has all objects of a point.
-    pub(super) async fn find_all_segments(&self, point: &Point) -> Result<(), ArchiveError> {
+    pub(super) async fn find_all_segments(
+        &self,
+        reader: &Archive,
+        point: &Point,
+    ) -> Result<(), ArchiveError> {
         let sizes = &self.archive.sizes(SEGMENTS).await?;
-        let reader = &self.bulk_reader();
 
-        let find = |(id, record): (u64, GroupRecord)| async move {
-            let group = RaftGroupId(id);
-            let (recovered, _memory) = self.read_group(reader, group, &record).await?;
+        let find = |group, recovered: RecoveredGroup| async move {
             let Some(state) = recovered.machine.partition() else { return Ok(()) };
 
             let listed = state.segments.segments_in(point.archive);
@@ -240,10 +242,23 @@ impl Archiver {
             let missing = self.archive.find_missing(group, listed, state.cut.offset, found).await?;
             missing.into_iter().next().map_or(Ok(()), |first| Err(first.error))
         };
-        stream::iter(point.groups.clone())
-            .map(find)
-            .buffer_unordered(GROUPS_MAX)
-            .try_collect()
-            .await
+        self.check_each_group(reader, point, find).await
+    }
+
+    /// Reads each group of a point, and fails unless it passes `check`.
+    pub(super) async fn check_each_group<F: Future<Output = Result<(), ArchiveError>>>(
+        &self,
+        reader: &Archive,
+        point: &Point,
+        check: impl Fn(RaftGroupId, RecoveredGroup) -> F,
+    ) -> Result<(), ArchiveError> {
+        let check = &check;
+        let read = |(id, record): (u64, GroupRecord)| async move {
+            let (recovered, _memory) = self.read_group(reader, RaftGroupId(id), &record).await?;
+            check(RaftGroupId(id), recovered).await
+        };
+
+        let all = stream::iter(point.groups.clone()).map(read);
+        all.buffer_unordered(GROUPS_MAX).try_collect().await
     }
 }

@@ -267,7 +267,7 @@ impl Archiver {
             return Ok(true);
         }
 
-        match self.find_all_segments(last).await {
+        match self.find_all_segments(&self.bulk_reader(), last).await {
             Err(error) if error.is_damage() => {
                 self.host.report(Event::Failed("find an object of the final point", error));
                 return Ok(false);

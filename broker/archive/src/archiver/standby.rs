@@ -4,14 +4,14 @@
 use super::copying::Copied;
 use super::departure::{check_not_taken_over, other_successor};
 use super::ownership::Newest;
+use super::takeover::read_source;
 use super::{Archiver, Event, ObjectKind};
 use crate::format::{
     GroupRecord, ObjectWriter, Point, ROOT, Root, copies_key, point_key, standby_key,
 };
 use crate::{Archive, ArchiveError};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::sync::Arc;
-use weir_core::ids::{METADATA_GROUP, RaftGroupId};
+use weir_core::ids::METADATA_GROUP;
 use weir_core::machine::metadata::state::MetadataState;
 use weir_core::shards::FIRST_SHARD;
 
@@ -31,8 +31,6 @@ const EXACT_INTERVALS_MAX: u64 = 6;
 const GENERATION_GAP: u64 = 1_000_000;
 /// Time for which a promotion waits for a source that fails, unless [`EXACT_INTERVALS_MAX`] are shorter.
 const SOURCE_PATIENCE_MS: u64 = 30_000;
-/// Limit of the groups that are read at one time.
-const GROUPS_MAX: usize = 16;
 /// Time between two attempts to fence a source that was away during the promotion.
 const FENCE_RETRY_MS: u64 = 2_000;
 
@@ -160,7 +158,8 @@ impl Archiver {
             self.show_copy(&own);
         }
 
-        self.reach_source(standby, meta, known).await?;
+        let reader = &self.bulk_reader();
+        self.reach_source(standby, meta, reader, known).await?;
         let newest = known.own.point.clone().expect("a point was copied");
         // In a shared bucket, the first point of an earlier attempt may just have arrived.
         if is_created_by(&newest, meta) {
@@ -177,7 +176,7 @@ impl Archiver {
             // The status names an obstacle before the day on which the standby is needed.
             let recent = match &known.recent {
                 Some(recent) => recent,
-                None => known.recent.insert(self.read_source(meta, &newest).await?),
+                None => known.recent.insert(read_source(reader, meta, &newest).await?),
             };
             self.check_recovery(meta, recent, &newest)?;
             known.is_well = true;
@@ -195,8 +194,8 @@ impl Archiver {
 
         // The replaced cluster may write to this very bucket, and looks only for its next number.
         if may_be_shared && standby.source.is_some() && newest.replaced_by.is_empty() {
-            self.check_point(meta, &chosen).await?;
-            self.check_groups(&chosen).await?;
+            self.check_point(reader, meta, &chosen).await?;
+            self.check_groups(reader, &chosen).await?;
             known.own = self.fence(&self.archive, meta, &known.own).await?.into();
         }
 
@@ -206,25 +205,24 @@ impl Archiver {
             Some(_) => (last + GENERATION_GAP / 2).next_multiple_of(GENERATION_GAP),
             None => last + 1,
         };
-        let first = self.take_over(meta, &chosen, &newest, number).await?;
+        let first = self.take_over(reader, meta, &chosen, &newest, number).await?;
         self.finish_promotion(&first).await
     }
 
     /// Fails unless this cluster can continue a point of its own bucket.
-    async fn check_point(&self, meta: &MetadataState, point: &Point) -> Result<(), ArchiveError> {
-        let recovered = self.read_source(meta, point).await?;
+    async fn check_point(
+        &self,
+        reader: &Archive,
+        meta: &MetadataState,
+        point: &Point,
+    ) -> Result<(), ArchiveError> {
+        let recovered = read_source(reader, meta, point).await?;
         self.check_recovery(meta, &recovered, point)
     }
 
     /// Refuses a point whose journals are damaged. After a fence, no cluster would serve.
-    async fn check_groups(&self, point: &Point) -> Result<(), ArchiveError> {
-        let reader = &self.bulk_reader();
-        let read = |(id, record): (u64, GroupRecord)| async move {
-            self.read_group(reader, RaftGroupId(id), &record).await.map(drop)
-        };
-
-        let all = stream::iter(point.groups.clone()).map(read).buffer_unordered(GROUPS_MAX);
-        match all.try_collect().await {
+    async fn check_groups(&self, reader: &Archive, point: &Point) -> Result<(), ArchiveError> {
+        match self.check_each_group(reader, point, |_, _| std::future::ready(Ok(()))).await {
             Err(error) if error.is_damage() => Err(refused(format!(
                 "point {} cannot be promoted: {error}; name one that passes weir archive verify",
                 point.number
@@ -249,6 +247,7 @@ impl Archiver {
         &self,
         standby: &Standby,
         meta: &MetadataState,
+        reader: &Archive,
         known: &mut Following,
     ) -> Result<(), ArchiveError> {
         let is_named = |own: &Arc<Point>| {
@@ -288,7 +287,7 @@ impl Archiver {
         };
         known.source_failed_ms = None;
 
-        match self.follow(standby, source, meta, known).await {
+        match self.follow(standby, source, meta, reader, known).await {
             Err(error) if may_do_without && error.is_damage() => {
                 self.check_copy_is_recent(standby, known, &error)?;
                 self.host.report(Event::Failed("copy the newest point", error));
@@ -343,6 +342,7 @@ impl Archiver {
         standby: &Standby,
         source: &Archive,
         meta: &MetadataState,
+        reader: &Archive,
         known: &mut Following,
     ) -> Result<(), ArchiveError> {
         let newest = known.source.point.clone().ok_or_else(no_point)?;
@@ -383,11 +383,11 @@ impl Archiver {
             self.complete_copy(source, &chosen).await?;
         } else if promotion == Promotion::Final {
             // The demoted cluster can still upload what is missing.
-            self.find_all_segments(&chosen).await?;
+            self.find_all_segments(reader, &chosen).await?;
         } else {
-            self.check_groups(&chosen).await?;
+            self.check_groups(reader, &chosen).await?;
         }
-        self.check_point(meta, &chosen).await?;
+        self.check_point(reader, meta, &chosen).await?;
 
         if other_successor(&newest, meta).is_some() {
             return Ok(());

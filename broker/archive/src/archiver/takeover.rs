@@ -40,17 +40,17 @@ fn check_level(own: &MetadataState, point: &Point) -> Result<(), ArchiveError> {
     Ok(())
 }
 
-impl Archiver {
-    /// Reads the metadata of a point, unless this cluster is too old to understand it.
-    pub(super) async fn read_source(
-        &self,
-        own: &MetadataState,
-        point: &Point,
-    ) -> Result<Arc<MetadataState>, ArchiveError> {
-        check_level(own, point)?;
-        metadata_of(&self.archive, point).await
-    }
+/// Reads the metadata of a point, unless this cluster is too old to understand it.
+pub(super) async fn read_source(
+    reader: &Archive,
+    own: &MetadataState,
+    point: &Point,
+) -> Result<Arc<MetadataState>, ArchiveError> {
+    check_level(own, point)?;
+    metadata_of(reader, point).await
+}
 
+impl Archiver {
     /// Fails unless this cluster can continue a point with the metadata `source`.
     pub(super) fn check_recovery(
         &self,
@@ -84,12 +84,13 @@ impl Archiver {
     /// `newest`, so that another recovery can still choose differently.
     pub(super) async fn take_over(
         &self,
+        reader: &Archive,
         own: &MetadataState,
         chosen: &Point,
         newest: &Point,
         number: u64,
     ) -> Result<Point, ArchiveError> {
-        let source = self.read_source(own, chosen).await?;
+        let source = read_source(reader, own, chosen).await?;
         self.check_recovery(own, &source, chosen)?;
 
         let now_ms = self.host.in_shard(FIRST_SHARD, |node| node.confirmed_ms()).await?;
@@ -98,7 +99,6 @@ impl Archiver {
             PointMark { number, time_ms: now_ms.ok_or_else(unconfirmed)?.max(newest.time_ms) };
 
         let mut takeover = Takeover::new(source, own, chosen.generation()..newest.generation() + 1);
-        let reader = &self.bulk_reader();
         let mut groups =
             std::pin::pin!(self.read_groups(reader, chosen, takeover.groups(), "has read"));
         while let Some((id, group, _memory)) = groups.try_next().await? {

@@ -189,8 +189,10 @@ fn unmet_goal(unmet: &status::UnmetGoal, meta: &Metadata) -> UnmetGoal {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Broker;
     use crate::testing;
     use weir_core::ids::BrokerId;
+    use weir_core::machine::metadata::state::MetadataState;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_report_names_partitions_counts_all_moves_and_lists_blocked_ones_before_the_queue() {
@@ -224,5 +226,19 @@ mod tests {
         let goal = &balance.unmet_goals[0];
         assert!(goal.cause.ends_with("(partition 1 of default/t)"), "{goal:?}");
         assert!(goal.remedy.contains("more partitions"), "{goal:?}");
+    }
+
+    #[test]
+    fn the_remedy_for_a_full_broker_names_its_zone() {
+        let mut state = MetadataState::default();
+        state.brokers.insert(1, Broker { id: 1, rack: "b".into(), ..Default::default() });
+        let unmet = status::UnmetGoal {
+            goal: MoveReason::Load,
+            broker: BrokerId(1),
+            percent: 95,
+            cause: UnmetCause::NoSpace,
+        };
+
+        assert!(unmet_goal(&unmet, &state.into()).remedy.starts_with("add brokers in zone b"));
     }
 }

@@ -222,9 +222,12 @@ impl ClusterView<'_> {
         led
     }
 
-    /// Returns true if the cluster has begun from the archive of another one.
-    pub fn is_promoted(&self) -> bool {
+    /// Returns true if the cluster has begun from the archive of one that may still run, and keeps
+    /// its section `standby`.
+    pub fn may_be_rehearsal(&self) -> bool {
         self.meta.recovery.is_some()
+            && self.engine.settings.borrow().is_standby
+            && !self.engine.archive.is_successor()
     }
 
     /// See [`Node::diverged_groups`](weir_core::node::Node::diverged_groups). Only administrators

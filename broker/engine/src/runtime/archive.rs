@@ -5,6 +5,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use weir_core::ids::BrokerId;
@@ -120,6 +121,8 @@ pub struct ArchiveSlot {
     /// Weak, because the archiver holds the engine.
     hook: Mutex<Option<Weak<dyn ArchiveHook>>>,
     reported: Mutex<Option<Reported>>,
+    /// False until it is known.
+    is_successor: AtomicBool,
 }
 
 struct Reported {
@@ -132,6 +135,15 @@ impl ArchiveSlot {
     /// Uses an archiver until it is dropped or replaced.
     pub fn set(&self, hook: &Arc<dyn ArchiveHook>) {
         *self.hook.lock() = Some(Arc::downgrade(hook));
+    }
+
+    /// Records whether the promotion of this cluster has replaced its source.
+    pub fn set_successor(&self, is_successor: bool) {
+        self.is_successor.store(is_successor, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_successor(&self) -> bool {
+        self.is_successor.load(Ordering::Relaxed)
     }
 
     fn hook(&self) -> Option<Arc<dyn ArchiveHook>> {

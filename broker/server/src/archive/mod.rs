@@ -3,6 +3,7 @@
 pub mod bucket;
 mod cold;
 mod host;
+mod succession;
 
 use bucket::Credentials;
 use bytes::Bytes;
@@ -82,7 +83,9 @@ impl ArchiveHook for Hook {
 
 /// Does all that this broker does for archives. Never returns.
 pub(crate) async fn supervise(engine: Engine, settings: watch::Receiver<Arc<settings::Settings>>) {
+    let succession = succession::determine(&engine, settings.clone());
     tokio::select! {
+        () = succession.then(|()| std::future::pending()) => {}
         () = follow_settings(&engine, settings) => {}
         () = weir_engine::cold::find_starts(&engine) => {}
     }

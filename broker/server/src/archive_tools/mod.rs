@@ -27,7 +27,7 @@ use weir_core::machine::metadata::index::Metadata;
 pub struct Fault {
     /// What needs the object, such as `default/orders/0`.
     subject: String,
-    /// Key of the object; `None` for a gap.
+    /// Key of the object; `None` for a gap, or if only the message names it.
     object: Option<String>,
     message: String,
 }

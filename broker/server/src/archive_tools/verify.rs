@@ -4,9 +4,12 @@ use super::batches::Batches;
 use super::{Fault, OpenPoint, PointSummary, concurrently, error_of, name_of};
 use futures::FutureExt as _;
 use serde::Serialize;
+use weir_archive::ArchiveError;
 use weir_core::ids::{METADATA_GROUP, RaftGroupId};
 use weir_core::machine::metadata::index::Metadata;
 use weir_core::machine::metadata::state::MetadataState;
+
+const ROOT_NAME: &str = "the archive's id";
 
 /// The result of reading a point.
 #[derive(Serialize)]
@@ -28,18 +31,29 @@ impl Verification {
     }
 }
 
-/// Continues after damage, and fails if the bucket does.
+/// Returns the fault that concerns only one object of `subject`, or else the error.
+fn fault_of(error: anyhow::Error, subject: &str) -> anyhow::Result<Fault> {
+    match error.downcast_ref::<ArchiveError>() {
+        Some(refusal) if refusal.is_offline() => {
+            let message = format!("an object is in an offline storage class: {refusal}");
+            Ok(Fault { subject: subject.to_owned(), object: None, message })
+        }
+        _ => error.downcast(),
+    }
+}
+
+/// Continues after a damaged or offline object, and fails if the bucket does.
 pub async fn verify(at: OpenPoint) -> anyhow::Result<Verification> {
     at.note_exactness();
     let mut all = Verification::of(&at);
     if let Err(error) = at.archive.root().await {
-        all.faults.push(error_of("the archive's id", error).downcast()?);
+        all.faults.push(fault_of(error_of(ROOT_NAME, error), ROOT_NAME)?);
     }
 
     let meta = match at.metadata().await {
         Ok(meta) => meta,
         Err(error) => {
-            all.faults.push(error.downcast()?);
+            all.faults.push(fault_of(error, "the metadata")?);
             Metadata::from(MetadataState::default())
         }
     };
@@ -72,7 +86,7 @@ async fn verify_group(
         Ok(Some(recovered)) => Batches::of(at, group, &name, recovered),
         Ok(None) => None,
         Err(error) => {
-            verified.faults.push(error.downcast()?);
+            verified.faults.push(fault_of(error, &name)?);
             None
         }
     };
@@ -81,9 +95,28 @@ async fn verify_group(
     while let Some(read) = batches.next().await.transpose() {
         match read {
             Ok(batch) => verified.bytes += batch.data.len() as u64,
-            Err(error) => verified.faults.push(error.downcast()?),
+            Err(error) => verified.faults.push(fault_of(error, &name)?),
         }
     }
     verified.segments = batches.segments_read;
     Ok(verified)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offline_object_is_a_fault_and_a_refused_key_is_not() {
+        let fault =
+            |text: &str| fault_of(error_of("t/0", ArchiveError::Bucket(text.into())), "t/0");
+
+        for text in ["403 Forbidden: InvalidObjectState: Why.", "409 Conflict: BlobArchived: Why."]
+        {
+            assert!(
+                fault(text).unwrap().to_string().starts_with("t/0: an object is in an offline")
+            );
+        }
+        assert!(fault("403 Forbidden: AccessDenied: Why.").is_err());
+    }
 }

@@ -87,4 +87,18 @@ mod tests {
             "name": "n/s", "cause": "it lags", "remedy": "wait"});
         assert_eq!(report.json(), json!({"healthy": true, "findings": vec![finding; 22]}));
     }
+
+    #[test]
+    fn the_summary_names_a_critical_subscription() {
+        let finding = Finding {
+            severity: Severity::Critical,
+            reason: "Stalled",
+            subject: Subject::Subscription("n/s".into()),
+            cause: "it stands still".into(),
+            remedy: "start a consumer".into(),
+        };
+
+        let report = ClusterHealth::new(&Survey::default(), vec![finding]);
+        assert!(report.summary.starts_with("healthy, except for subscriptions:"));
+    }
 }

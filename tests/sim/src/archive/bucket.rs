@@ -27,6 +27,7 @@ struct Contents {
     /// Damaged objects, which may be deleted although they are needed.
     truncated: BTreeSet<String>,
     denies_standbys: bool,
+    hides_points: bool,
 }
 
 /// The objects. Clones share them.
@@ -65,6 +66,12 @@ impl Bucket {
     /// Lets the key expire with which standbys read this bucket as their source.
     pub fn deny_standbys(&self) {
         self.0.lock().denies_standbys = true;
+    }
+
+    /// Denies that a point exists, as an early copy behind a leader's URL would. The controller, which
+    /// reads points whole, still finds them.
+    pub fn set_points_hidden(&self, are_hidden: bool) {
+        self.0.lock().hides_points = are_hidden;
     }
 
     /// Hides an object from the brokers.
@@ -228,9 +235,11 @@ impl Objects for Connection {
     ) -> BoxFuture<'a, Result<Option<Bytes>, String>> {
         let key = key.to_owned();
         let source = self.source.clone();
+        let asks_for_point = key.starts_with(POINTS) && range == Some(0..1);
         self.request(Request::Get, move |world| {
             let bucket = source.unwrap_or_else(|| world.bucket());
-            let found = bucket.get(&key, range).filter(|_| !bucket.is_lost(&key));
+            let is_hidden = asks_for_point && bucket.0.lock().hides_points;
+            let found = bucket.get(&key, range).filter(|_| !bucket.is_lost(&key) && !is_hidden);
             world.archiving().read_bytes += found.as_ref().map_or(0, |bytes| bytes.len() as u64);
             found
         })

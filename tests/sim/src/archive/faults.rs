@@ -32,6 +32,11 @@ impl World {
         self.archiving().weather.refused = Some(kind);
     }
 
+    /// Lets a retention policy refuse every deletion, until [`World::heal_bucket`].
+    pub fn refuse_deletions(&mut self) {
+        self.refuse_requests(Request::Delete);
+    }
+
     /// Ends the faults of the bucket that come by chance.
     pub(crate) fn calm_bucket(&mut self) {
         let weather = &mut self.archiving().weather;

@@ -250,6 +250,45 @@ fn segments_are_read_back_before_their_records_leave_and_replaced_below_cold_ind
 }
 
 #[test]
+fn no_record_leaves_the_disks_while_their_leader_finds_no_recent_point() {
+    let mut world = tiered(World::new(1, 3, 3));
+    world.bucket().set_points_hidden(true);
+    world.run(20_000, Faults::None);
+    assert_eq!(world.local_starts(), [0; 3]);
+
+    world.bucket().set_points_hidden(false);
+    world.run(5_000, Faults::None);
+    assert!(world.local_starts().iter().all(|start| *start > 0));
+    finish(&mut world);
+}
+
+#[test]
+fn a_segment_with_a_changed_byte_is_replaced_before_its_records_leave() {
+    let world = World::new(1, 3, 3).with_topics(|spec| spec.local_retention_ms = 12_000);
+    let mut world = without_sweeps(world);
+    world.run(10_000, Faults::None);
+    let damaged = world.first_segment_key();
+    world.bucket().damage(&damaged);
+    assert_eq!(world.local_starts(), [0; 3]);
+
+    world.run(30_000, Faults::None);
+    assert_ne!(world.first_segment_key(), damaged);
+    assert!(world.local_starts().iter().all(|start| *start > 0));
+    finish(&mut world);
+}
+
+#[test]
+fn a_bucket_that_refuses_deletions_gets_points() {
+    let mut world = without_sweeps(World::new(1, 3, 3));
+    world.refuse_deletions();
+    world.run(10_000, Faults::None);
+    assert_eq!(world.archive_state(), Some(State::Current));
+
+    world.heal_bucket();
+    finish(&mut world);
+}
+
+#[test]
 fn a_lost_segment_is_found_without_an_election_or_a_sweep() {
     let mut world = without_sweeps(World::new(1, 3, 3));
     world.run(12_000, Faults::None);

@@ -533,6 +533,24 @@ fn an_idle_standby_makes_at_most_one_request_in_a_second() {
 }
 
 #[test]
+fn a_recovery_reads_each_journal_once_to_decide_and_once_for_its_replicas() {
+    let limits = Default::default();
+    let settings = Settings { history_ms: FOREVER_MS, limits, ..small_settings() };
+    let mut primary = World::new(1, 1, 1).with_archive(settings);
+    primary.run(30_000, Faults::None);
+    primary.destroy();
+    let journals = primary.bucket().list(JOURNALS).len() as u64;
+
+    let mut standby = primary.standby(100, 1, StandbyBucket::Shared);
+    standby.promote(Promotion::Exact, &primary);
+    standby.await_promotion(&mut primary);
+    let requests = standby.bucket_requests();
+    println!("{requests} requests for {journals} journals");
+    // The controller reads them, and so does each broker for its replicas.
+    assert!(requests <= 2 * journals + 60);
+}
+
+#[test]
 fn the_full_bucket_of_a_standby_loses_what_its_source_has_swept_and_gets_new_points() {
     for seed in 1..=4 {
         let (mut primary, mut standby) = followed(World::new(seed, 3, 3), StandbyBucket::Own);

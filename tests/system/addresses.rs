@@ -102,6 +102,40 @@ impl Brokers {
         command
     }
 
+    /// Returns the command of a broker whose settings have an archive in this folder, or none.
+    fn archiving(&self, broker: usize, folder: Option<&Path>) -> Command {
+        let mut file = serde_json::json!(weir_settings_file::Settings::open());
+        file["listeners"][0]["port"] = self.at[broker].client.port().into();
+        if let Some(folder) = folder {
+            let url = format!("file://{}", folder.display());
+            file["archive"] = serde_json::json!({"url": url, "interval": "1s"});
+        }
+
+        let settings = self.volume(broker).with_extension("yaml");
+        fs::write(&settings, file.to_string()).unwrap();
+        let mut command = self.command(broker, &[0, 1, 2]);
+        command.arg("--settings").arg(settings);
+        command
+    }
+
+    /// Starts a broker whose archive has the same URL wherever it is, like a mounted folder.
+    fn start_with_store(&mut self, broker: usize, store: &str) {
+        let mount = self.folder.path().join(store);
+        fs::create_dir_all(mount.join("bucket")).unwrap();
+        let mut command = self.archiving(broker, Some(Path::new("/proc/self/cwd/bucket")));
+        command.current_dir(mount);
+        self.start_logged(broker, command);
+    }
+
+    async fn archived() -> Self {
+        let mut brokers = Self::new();
+        (0..3).for_each(|broker| brokers.start_with_store(broker, "right"));
+        brokers.succeeds("topic create t --replicas 3 --partitions 3").await;
+        let third = brokers.folder.path().join("right/bucket").join(format!("points/{:020}", 3));
+        eventually("there are points", async || fs::metadata(&third)).await;
+        brokers
+    }
+
     fn start(&mut self, broker: usize, peers: &[usize]) {
         self.running.remove(&broker);
         self.running.insert(broker, Spawned::new(&mut self.command(broker, peers)));
@@ -243,18 +277,49 @@ async fn a_broker_with_another_url_of_the_archive_is_named() {
     std::os::unix::fs::symlink(&bucket, &alias).unwrap();
 
     for (broker, folder) in [&bucket, &bucket, &alias].into_iter().enumerate() {
-        let settings = brokers.volume(broker).with_extension("yaml");
-        let mut file = serde_json::json!(weir_settings_file::Settings::open());
-        file["listeners"][0]["port"] = brokers.at[broker].client.port().into();
-        file["archive"] =
-            serde_json::json!({"url": format!("file://{}", folder.display()), "interval": "1s"});
-        fs::write(&settings, file.to_string()).unwrap();
-        let mut command = brokers.command(broker, &[0, 1, 2]);
-        command.arg("--settings").arg(settings);
+        let command = brokers.archiving(broker, Some(folder));
         brokers.start_logged(broker, command);
     }
     brokers.succeeds("topic create t --replicas 3 --partitions 3").await;
     brokers.has_finding("and the cluster's archive is").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_does_not_begin_the_archive_again_in_a_store_that_only_it_reaches() {
+    let mut brokers = Brokers::archived().await;
+    brokers.start_with_store(0, "empty");
+    brokers.has_finding("so they reach different stores").await;
+    assert_eq!(fs::read_dir(brokers.folder.path().join("empty/bucket")).unwrap().count(), 0);
+
+    brokers.start_with_store(0, "right");
+    brokers.succeeds("cluster health").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_writes_its_journals_to_a_copy_of_the_archive_is_noticed() {
+    let mut brokers = Brokers::archived().await;
+    brokers.running.clear();
+    crate::archive_moves::copy(
+        &brokers.folder.path().join("right"),
+        &brokers.folder.path().join("copy"),
+    );
+    for (broker, store) in ["right", "right", "copy"].into_iter().enumerate() {
+        brokers.start_with_store(broker, store);
+    }
+
+    eventually("it is named", async || {
+        (0..3).for_each(|at| drop(brokers.run(&format!("publish t x --partition {at}"))));
+        let (_, output, _) = brokers.run("cluster health");
+        if output.contains("give all brokers the same endpoint") { Ok(()) } else { Err(output) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_controller_without_the_section_archive_is_named() {
+    let mut brokers = Brokers::archived().await;
+    brokers.start_logged(0, brokers.archiving(0, None));
+    brokers.has_finding("the controller b0 has no archive").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -531,6 +531,27 @@ async fn a_successor_calls_the_push_endpoints_of_the_cluster_that_it_replaces() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_cluster_that_is_meant_to_be_a_standby_does_not_serve_at_an_empty_url() {
+    let [east, west, empty] = [(); 3].map(|()| Bucket::create());
+    let old = Site::primary(1, &east).await;
+    let new = Site::standby(1, &west, &old).await;
+    new.catches_up_with(&old).await;
+    new.promote(&old, "exact", Some(&old.id));
+    has_state(&old.client, ArchiveState::Fenced).await;
+
+    write_settings(
+        old.folder.path(),
+        &empty.url(),
+        json!({"standby": {"source": {"url": new.url}}}),
+    );
+    let is_explained = |status: &ArchiveStatus| {
+        status.url == empty.url() && status.message.contains("a standby needs empty volumes")
+    };
+    status_shows(&old.client, "it says what is missing", is_explained).await;
+    assert!(!old.accepts(0).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_demoted_cluster_tells_its_consumers_why_they_get_nothing() {
     let bucket = Bucket::create();
     let site = Site::primary(3, &bucket).await;

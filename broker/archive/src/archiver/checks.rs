@@ -168,7 +168,9 @@ impl Archiver {
             let verify = |(listed, removal)| self.verify_removal(archive, listed, removal);
             let steps = stream::iter(wanted).map(verify).buffer_unordered(GROUPS_MAX);
             let outcomes = steps.collect::<Vec<_>>().await;
-            if let Some(error) = outcomes.iter().find_map(|outcome| outcome.clone().err()) {
+            let outcome = outcomes.iter().try_for_each(|outcome| outcome.clone().map(drop));
+            self.shared.lock().failing_reads.record(&outcome, self.host.now_ms());
+            if let Err(error) = outcome {
                 self.host.report(Event::Failed("verify a segment", error));
                 self.host.sleep(ROUND_MS).await;
             } else if !outcomes.contains(&Ok(true)) {

@@ -128,6 +128,20 @@ impl Archiver {
         Ok(())
     }
 
+    /// Marks the last points of a claim although they are missing, in case somebody puts them back.
+    pub(super) async fn mark_missing_points(
+        &self,
+        claim: &ArchiveClaim,
+        meta: &MetadataState,
+    ) -> Result<(), ArchiveError> {
+        for token in [claim.previous_token, claim.token] {
+            let (archive, cluster_id) = (claim.archive, meta.cluster_id.clone());
+            let last = Point { archive, cluster_id, token, ..Default::default() };
+            self.archive.create(mark_after(&last)).await?;
+        }
+        Ok(())
+    }
+
     /// Gives the controller a status only while a removed archive is a cause of trouble. Never returns.
     pub(super) async fn watch_removed(&self) {
         let (mut marks, mut unneeded_token) = (0, None);
@@ -167,6 +181,10 @@ impl Archiver {
             let text = "the cluster stays demoted, and refuses clients; add the section archive \
                         again, without demoted";
             return Some(ArchiveError::Unsuitable(text.to_owned()));
+        }
+
+        if let Err(error) = self.check_removal_is_shared(meta).await {
+            return Some(error);
         }
 
         if *unneeded_token == Some(token) || self.cold_group(meta, 0).await.ok()?.is_none() {

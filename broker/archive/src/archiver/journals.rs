@@ -51,8 +51,11 @@ impl Archiver {
         if let Some(error) = &error {
             self.host.report(Event::Failed("upload a journal", error.clone()));
         }
-        let error =
-            error.or_else(|| self.shared.lock().failing_uploads.lasting(self.host.now_ms()));
+        let error = error.or_else(|| {
+            let (shared, now_ms) = (self.shared.lock(), self.host.now_ms());
+            let of_reads = || shared.failing_reads.lasting("segments cannot be read", now_ms);
+            shared.failing_uploads.lasting("no segment can be uploaded", now_ms).or_else(of_reads)
+        });
         let obstacle = error.map(Into::into).or_else(|| {
             let shared = self.shared.lock();
             shared.seeding_obstacle.clone().or_else(|| shared.checks.obstacle())

@@ -12,7 +12,7 @@ use weir_core::ids::RaftGroupId;
 pub(super) struct Question {
     #[prost(uint64, tag = "1")]
     pub(super) from: u64,
-    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "QuestionKind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub(super) kind: Option<QuestionKind>,
 }
 
@@ -41,6 +41,9 @@ pub(super) enum QuestionKind {
     /// Tells a replica of this group that it is about to lead, in order to upload lost segments.
     #[prost(uint64, tag = "10")]
     Lead(u64),
+    /// Asks whether the broker's store has this point, or the one before it. For 0, it is not asked.
+    #[prost(uint64, tag = "11")]
+    FindPoint(u64),
 }
 
 #[derive(Clone, prost::Message)]

@@ -5,6 +5,7 @@
 //! | `segments.rs` | the uploads of the partitions that are led here |
 //! | `journals.rs` | this broker's part of a point |
 //! | `ownership.rs` | the controller's proof that the archive is its cluster's |
+//! | `stores.rs` | the proof that all brokers reach the same store |
 //! | `moves.rs` | the checks before the cluster follows another URL |
 //! | `departure.rs` | what the cluster leaves in an archive that it no longer writes, and what it reports about it |
 //! | `pause.rs`, `points.rs` | the controller's way to a point |
@@ -15,13 +16,14 @@
 //! | `holders.rs` | which replicas have records on their disks that the others lack |
 //! | `standby.rs`, `copying.rs` | a standby's copy of its source, and the fence of a promotion |
 //! | `takeover.rs`, `seeding.rs` | the first point of a promoted cluster, and the logs of its replicas |
-//! | `status.rs` | what the controller reports |
+//! | `status.rs`, `failures.rs` | what the controller reports, and the failures that last long enough for that |
 //! | `host.rs`, `messages.rs` | the broker, and the questions to other ones |
 
 mod chains;
 mod checks;
 mod copying;
 mod departure;
+mod failures;
 mod holders;
 mod host;
 mod journals;
@@ -34,6 +36,7 @@ mod seeding;
 mod segments;
 mod standby;
 mod status;
+mod stores;
 mod sweep;
 mod takeover;
 mod tiering;
@@ -42,7 +45,7 @@ pub use host::{Event, Host, ObjectKind};
 pub use standby::{Promotion, Standby};
 pub use status::{Recovery, Role, State, Status};
 
-use crate::format::{ObjectWriter, Point, point_key};
+use crate::format::{ObjectWriter, Point};
 use crate::{Archive, ArchiveError};
 use bytes::Bytes;
 use messages::{Question, QuestionKind, Reply, ReplyKind};
@@ -93,11 +96,15 @@ struct Shared {
     sweep_failure: Option<ArchiveError>,
     /// Why a partition of a promoted cluster cannot be recovered here.
     seeding_obstacle: Option<messages::Obstacle>,
-    failing_uploads: segments::FailingUploads,
+    failing_uploads: failures::Failures,
+    /// Those of reading segments back.
+    failing_reads: failures::Failures,
     checks: checks::Checks,
     seen_journals: chains::SeenJournals,
     /// The point that this broker has created last, while it is the controller.
     newest: Option<Arc<Point>>,
+    /// The last listings in a row that have missed a journal.
+    broken_listings: u32,
     /// The newest point from before this controller whose journals it has not seen; 0 at the end.
     unseen_point: Option<u64>,
     /// The number of a final point that had all its objects, and the monotonic time of its next check.
@@ -234,6 +241,9 @@ impl Archiver {
             QuestionKind::Lead(group) => {
                 return self.prepare_to_lead(RaftGroupId(group)).await.map(ReplyKind::Present);
             }
+            QuestionKind::FindPoint(claimed) => {
+                return self.has_recent_point(claimed).await.ok().map(ReplyKind::Present);
+            }
             QuestionKind::RollCall(call) => (call, Request::RollCall),
             QuestionKind::Pause(pause) => (pause.call, Request::Pause { ms: pause.ms }),
             QuestionKind::Release(release) => {
@@ -311,10 +321,8 @@ impl Archiver {
     /// another endpoint.
     async fn check_points(&self, archive: u64) -> Result<(), ArchiveError> {
         let claimed = self.check_url(archive).await?.map_or(0, |claim| claim.number);
-        for number in [claimed.saturating_sub(1), claimed] {
-            if self.archive.has(&point_key(number)).await? {
-                return Ok(());
-            }
+        if self.has_recent_point(claimed).await? {
+            return Ok(());
         }
         Err(ArchiveError::Interrupted(format!("the bucket lacks point {claimed} here")))
     }

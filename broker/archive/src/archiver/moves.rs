@@ -63,7 +63,7 @@ impl Archiver {
                 return Ok(Some(cold.archive));
             }
             if newest.number == 0 {
-                self.end_demotion(left).await?;
+                self.end_demotion(left, meta).await?;
             }
         }
 
@@ -74,11 +74,16 @@ impl Archiver {
     }
 
     /// Calls a switch off whose final point is gone. Otherwise no trim could give up the lost records.
-    async fn end_demotion(&self, claim: &ArchiveClaim) -> Result<(), ArchiveError> {
+    async fn end_demotion(
+        &self,
+        claim: &ArchiveClaim,
+        meta: &MetadataState,
+    ) -> Result<(), ArchiveError> {
         if self.is_demoted || !claim.is_demoted {
             return Ok(());
         }
 
+        self.mark_missing_points(claim, meta).await?;
         let resumed = ArchiveClaim { is_demoted: false, ..claim.clone() };
         let change = ClaimArchive { claim: resumed, expected: Some(claim.clone()) };
         let command = CommandKind::ClaimArchive(change.into());

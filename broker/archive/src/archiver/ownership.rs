@@ -113,13 +113,15 @@ impl Archive {
 }
 
 impl Archiver {
-    /// A replaced cluster stays so, whatever becomes of its bucket. Only another URL lets it serve again.
+    /// A replaced cluster stays so, whatever becomes of its bucket. Only another URL lets it serve again,
+    /// unless it is meant to become a standby.
     pub(super) async fn check_not_replaced(
         &self,
         meta: &MetadataState,
     ) -> Result<(), ArchiveError> {
-        if !meta.archive().is_some_and(|claim| claim.is_replaced && claim.url == self.settings.url)
-        {
+        let may_serve =
+            |claim: &ArchiveClaim| claim.url != self.settings.url && self.standby.is_none();
+        if meta.archive().is_none_or(|claim| !claim.is_replaced || may_serve(claim)) {
             return Ok(());
         }
 
@@ -139,7 +141,9 @@ impl Archiver {
             return Err(ArchiveError::InUse(owner.to_owned()));
         }
         if found.is_none() {
-            self.find_newest(&self.archive, &Newest::default()).await?.check_descent(meta)?;
+            let newest = self.find_newest(&self.archive, &Newest::default()).await?;
+            newest.check_descent(meta)?;
+            self.check_gap_is_shared(meta, newest.number).await?;
         }
         let kept = self.needed_archive(meta, found.as_ref()).await?;
         self.probe().await?;

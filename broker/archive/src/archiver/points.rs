@@ -5,6 +5,7 @@ use super::messages::{GroupOrder, JournalOrder, Journaled, Obstacle, QuestionKin
 use super::ownership::Newest;
 use super::standby::{Following, Standby};
 use super::status::{Recovery, Role, Tracker};
+use super::stores::SAME_STORE;
 use super::{Archiver, Event, ObjectKind};
 use crate::ArchiveError;
 use crate::format::{GroupRecord, ObjectWriter, Point, PointMark, point_key};
@@ -103,6 +104,7 @@ impl Archiver {
         let mut shared = self.shared.lock();
         shared.newest = None;
         shared.seen_journals.clear();
+        shared.broken_listings = 0;
         shared.unseen_point = None;
         shared.is_full = false;
         shared.wanted_horizon = None;
@@ -117,7 +119,11 @@ impl Archiver {
                 self.leave_office();
                 self.host.report(Event::Promoted(point));
             }
-            Ok(None) => self.shared.lock().status.iter_mut().for_each(Tracker::followed),
+            Ok(None) => {
+                let mut shared = self.shared.lock();
+                let obstacle = shared.sweep_failure.clone();
+                shared.status.iter_mut().for_each(|tracker| tracker.followed(obstacle.as_ref()));
+            }
             Err(error) => {
                 self.host.report(Event::Failed("follow the source", error.clone()));
                 self.shared.lock().status.iter_mut().for_each(|at| at.failed(error.clone()));
@@ -209,6 +215,7 @@ impl Archiver {
         let newest = self.find_newest(&self.archive, &known).await?;
         self.check_copy(meta, meta.claim_to(archive), &newest).await?;
         newest.check_descent(meta)?;
+        self.check_gap_is_shared(meta, newest.number).await?;
         let has_stopped = self.is_demoted && meta.refuses_clients() && newest.is_own(meta);
         let last = newest.point.clone().filter(|point| has_stopped && point.is_final);
         if let Some(last) = &last
@@ -256,7 +263,18 @@ impl Archiver {
         self.upload(ObjectKind::Point, ObjectWriter::of(point_key(point.number), &point)).await?;
         self.archive.withdraw_if_foreign(&point).await?;
         self.archive.confirm_creation(&point).await?;
-        Ok((point.into(), obstacle.or_else(|| self.shared.lock().sweep_failure.clone())))
+        Ok((point.into(), obstacle.or_else(|| self.own_obstacle())))
+    }
+
+    /// What the controller itself has found wrong with a bucket that takes its points.
+    fn own_obstacle(&self) -> Option<ArchiveError> {
+        let shared = self.shared.lock();
+        let loses_journals = (shared.broken_listings > 1).then(|| {
+            ArchiveError::Unsuitable(format!(
+                "new journals keep missing, so recent points cannot be restored; {SAME_STORE}"
+            ))
+        });
+        loses_journals.or_else(|| shared.sweep_failure.clone())
     }
 
     /// Returns false if the bucket has lost an object of a final point, which another must then follow.
@@ -290,7 +308,11 @@ impl Archiver {
         }
 
         match self.broken_chains(parent).await {
-            Ok(broken) => broken.iter().for_each(|id| _ = Arc::make_mut(parent).groups.remove(id)),
+            Ok(broken) => {
+                let listings = &mut self.shared.lock().broken_listings;
+                *listings = if broken.is_empty() { 0 } else { *listings + 1 };
+                broken.iter().for_each(|id| _ = Arc::make_mut(parent).groups.remove(id));
+            }
             Err(error) => self.host.report(Event::Failed("look for missing journals", error)),
         }
     }

@@ -393,6 +393,11 @@ impl Archiver {
             return Ok(());
         }
 
+        // A demoted cluster resumes if its final point is deleted, which may have been put back since.
+        if promotion == Promotion::Final && self.copy_mark(source, &newest).await? {
+            return Ok(());
+        }
+
         // A running source has gone on meanwhile.
         if promotion != Promotion::Final {
             known.source = self.find_newest(source, &known.source).await?;

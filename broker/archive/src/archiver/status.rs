@@ -129,10 +129,11 @@ impl Tracker {
     }
 
     /// A standby has all that its source has.
-    pub(super) fn followed(&mut self) {
-        self.verdict = Some(match self.newest == self.newest_exact {
-            true => (State::Current, String::new()),
-            false => (State::Inexact, "the newest point of the source is not exact".to_owned()),
+    pub(super) fn followed(&mut self, obstacle: Option<&ArchiveError>) {
+        self.verdict = Some(match obstacle {
+            Some(error) => verdict_of(error),
+            None if self.newest == self.newest_exact => (State::Current, String::new()),
+            None => (State::Inexact, "the newest point of the source is not exact".to_owned()),
         });
     }
 
@@ -236,6 +237,9 @@ impl Archiver {
                 let text = "the cluster has had topics, so it is no standby; remove that section, \
                             or begin with empty volumes and an empty url";
                 (State::PromotionRefused, text.to_owned())
+            }
+            (None, State::Fenced) if tracker.ignores_standby => {
+                (state, format!("{message}; a standby needs empty volumes and an empty url"))
             }
             _ => (state, message),
         };

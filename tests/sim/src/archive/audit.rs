@@ -43,11 +43,16 @@ impl Audit {
 impl World {
     /// Reads a new point whole.
     pub(super) fn check_creation(&mut self, key: &str) {
-        let Some(number) = point_number(key).filter(|_| !self.archiving().audit.has_ended) else {
-            return;
-        };
+        let Some(number) = point_number(key) else { return };
         let archive = Archive::new(Inspection::of(&self.bucket()));
         let read = |number| at_once(archive.point(number)).expect("it exists");
+        if self.archiving().audit.has_ended {
+            let point = read(number);
+            if point.recovery_term > 0 && point.cluster_id == self.cluster_id() {
+                self.inherit_logs(&point);
+            }
+            return;
+        }
 
         // A very late request, or a suspended owner, may create a swept point again.
         let newest = at_once(archive.point_numbers()).expect("memory").pop().unwrap_or(number);

@@ -62,13 +62,27 @@ impl World {
     pub(super) fn inherit(&mut self, first: Point) {
         assert!(self.archived_points().is_empty(), "the cluster is promoted twice");
         let archive = Archive::new(Inspection::of(&self.bucket()));
-        let chosen = at_once(archive.point(first.parent)).expect("the chosen point exists");
         for number in at_once(archive.point_numbers()).expect("memory") {
             if number >= first.horizon {
                 self.check_copy(&at_once(archive.point(number)).expect("it is listed"));
             }
         }
 
+        self.inherit_logs(&first);
+        for id in first.groups.keys().filter(|id| **id != METADATA_GROUP.0) {
+            self.check_group(&first, RaftGroupId(*id));
+        }
+
+        self.count(if first.is_exact() { "exact promotion" } else { "inexact promotion" });
+        let audit = &mut self.archiving().audit;
+        audit.needed_by.insert(point_key(first.number), u64::MAX);
+        audit.points.push(first);
+    }
+
+    /// The oracle needs these logs even if no point is checked any more.
+    pub(super) fn inherit_logs(&mut self, first: &Point) {
+        let archive = Archive::new(Inspection::of(&self.bucket()));
+        let chosen = at_once(archive.point(first.parent)).expect("the chosen point exists");
         let mut ancestry = std::mem::take(&mut self.succession().ancestry);
         for (id, record) in first.groups.iter().filter(|(id, _)| **id != METADATA_GROUP.0) {
             let group = RaftGroupId(*id);
@@ -83,13 +97,7 @@ impl World {
             }
 
             self.points().oracle.inherit(group, &recovered.machine, entries.values());
-            self.check_group(&first, group);
         }
-
-        self.count(if first.is_exact() { "exact promotion" } else { "inexact promotion" });
-        let audit = &mut self.archiving().audit;
-        audit.needed_by.insert(point_key(first.number), u64::MAX);
-        audit.points.push(first);
     }
 
     /// Checks that each replica has the state that follows from the committed entries, and that a

@@ -212,6 +212,41 @@ fn a_fenced_primary_stays_so_when_its_bucket_is_emptied() {
 }
 
 #[test]
+fn a_final_point_that_is_put_back_after_its_cluster_has_resumed_is_not_promoted() {
+    let world = World::new(1, 3, 3).with_topics(|spec| spec.local_retention_bytes = 1);
+    let (mut primary, mut standby) = followed(world, StandbyBucket::Own);
+    standby.run_beside(&mut primary, 8_000, Faults::None);
+    demote(&mut primary, &mut standby);
+    standby.run_beside(&mut primary, 2_000, Faults::None);
+
+    let objects = primary.bucket().copy();
+    primary.delete_all_objects();
+    standby.promote(Promotion::Final, &primary);
+    primary.set_demoted(false);
+    standby.run_beside(&mut primary, 8_000, Faults::None);
+    assert!(confirms_publishes(&mut primary));
+
+    // The standby is the first to find the objects.
+    primary.cut_bucket(FOREVER_MS);
+    primary.bucket().add_missing(&objects);
+    standby.run_beside(&mut primary, 8_000, Faults::None);
+    assert!(!standby.is_promoted());
+    assert!(standby.archive_status().unwrap().message.contains("has left"));
+}
+
+#[test]
+fn a_standby_that_may_not_delete_says_so() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    standby.refuse_deletions();
+    standby.run_beside(&mut primary, 30_000, Faults::None);
+    assert_eq!(standby.archive_state(), Some(State::BucketUnreachable));
+
+    standby.heal_bucket();
+    standby.run_beside(&mut primary, 10_000, Faults::None);
+    assert_eq!(standby.archive_state(), Some(State::Current));
+}
+
+#[test]
 fn a_standby_copies_lost_segments_again_without_a_sweep() {
     let settings = Settings { history_ms: FOREVER_MS, ..small_settings() };
     let mut primary = World::new(1, 3, 3).with_archive(settings);

@@ -86,18 +86,18 @@ pub async fn are_named_and_repaired(k: &Kubernetes) -> anyhow::Result<()> {
     k.until("the claim is deleted with the cluster", LONG, is_gone).await.map(drop)
 }
 
-/// The StatefulSet is replaced, although it owns the claim.
+/// The StatefulSet is replaced.
 async fn growth_keeps_pod_and_claim(k: &Kubernetes) -> anyhow::Result<()> {
     let (sets, pods) = (k.api::<StatefulSet>(), k.api::<Pod>());
     let claims = k.api::<PersistentVolumeClaim>();
     let before = (pods.get(POD).await?.uid(), claims.get(CLAIM).await?.uid());
     change(k, json!({"storage": {"size": "2Gi"}})).await?;
-    k.until_ok("a new StatefulSet owns the claim", LONG, async || {
+    k.until_ok("a new StatefulSet has the size", LONG, async || {
         let set = sets.get("broken-broker").await?;
         let size = &json!(set.spec)["volumeClaimTemplates"][0]["spec"]["resources"]["requests"];
         ensure!(size["storage"] == "2Gi", "{size}");
         let owners = claims.get(CLAIM).await?.owner_references().to_vec();
-        ensure!(owners.iter().any(|owner| Some(&owner.uid) == set.uid().as_ref()), "{owners:?}");
+        ensure!(owners.is_empty(), "{owners:?}");
         let status = k.api::<StreamCluster>().get(NAME).await?.status.context("no status")?;
         ensure!(status.conditions.iter().all(|c| c.type_ != "Reconciling"), "{status:?}");
         Ok(())

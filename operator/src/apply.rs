@@ -93,3 +93,19 @@ pub async fn status<K: Namespaced, S: Serialize + PartialEq>(
     .await?;
     Ok(())
 }
+
+/// Replaces the finalizers of an object. Fails if it has changed since it was read.
+pub(crate) async fn set_finalizers<'a, K>(
+    api: &Api<K>,
+    object: &K,
+    finalizers: impl Iterator<Item = &'a str>,
+) -> kube::Result<()>
+where
+    K: kube::Resource + Clone + serde::de::DeserializeOwned + std::fmt::Debug,
+{
+    let metadata = object.meta();
+    let patch = serde_json::json!({"metadata": {
+        "finalizers": Vec::from_iter(finalizers), "resourceVersion": metadata.resource_version}});
+    let name = metadata.name.as_deref().unwrap_or_default();
+    api.patch(name, &PatchParams::default(), &Patch::Merge(patch)).await.map(drop)
+}

@@ -62,6 +62,10 @@ struct Options {
     /// operator reports whether the Job exists.
     #[arg(long, env = "WEIR_RETIRE_JOB", value_parser = names::part)]
     retire_job: Option<String>,
+    /// With `--retire`: the StreamCluster that is deleted next, and with it its volumes if its
+    /// `deletionPolicy` is `Delete`.
+    #[arg(long, env = "WEIR_DELETED_CLUSTER", value_parser = names::part)]
+    deleted_cluster: Option<String>,
     /// With `--retire`: keep the operator unless this StreamCluster has the annotation
     /// `weir.dev/allow-deletion=true`.
     #[arg(long, env = "WEIR_PROTECTED_CLUSTER", value_parser = names::part)]
@@ -148,6 +152,7 @@ async fn run(options: Options) -> anyhow::Result<()> {
             namespace: &options.namespace,
             deployment,
             job: options.retire_job.as_deref(),
+            deleted_cluster: options.deleted_cluster.as_deref(),
             protected_cluster: options.protected_cluster.as_deref(),
         };
         let mut terminate = signal(SignalKind::terminate())?;

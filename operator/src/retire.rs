@@ -5,6 +5,7 @@
 //! The Job of a failed uninstallation may run much later, and an uninstallation that the deletion
 //! protection refuses would stop halfway. Both are refused before anything changes.
 
+use crate::apply::set_finalizers;
 use crate::cluster::finalizer;
 use crate::declared::Declared;
 use crate::health::Health;
@@ -38,7 +39,9 @@ pub struct Request<'a> {
     pub deployment: &'a str,
     /// The Job that runs this request.
     pub job: Option<&'a str>,
-    /// The StreamCluster that is deleted with the operator, if deletions are protected.
+    /// The StreamCluster that is deleted with the operator.
+    pub deleted_cluster: Option<&'a str>,
+    /// The same, if deletions are protected.
     pub protected_cluster: Option<&'a str>,
 }
 
@@ -69,7 +72,7 @@ pub async fn retire(
 
     let retired = async {
         wait_for_pods(&deployments, request.deployment).await?;
-        remove_finalizers(&client, watched).await
+        remove_finalizers(&client, request, watched).await
     };
     let retired = tokio::select! {
         retired = retired => retired,
@@ -155,9 +158,16 @@ async fn wait_for_pods(deployments: &Api<Deployment>, deployment: &str) -> anyho
     Ok(())
 }
 
-async fn remove_finalizers(client: &Client, watched: &Namespaces) -> anyhow::Result<()> {
+async fn remove_finalizers(
+    client: &Client,
+    request: Request<'_>,
+    watched: &Namespaces,
+) -> anyhow::Result<()> {
     for cluster in watched.list::<StreamCluster>(client).await? {
-        let is_removed = finalizer::remove(client, &cluster).await?;
+        let is_named = cluster.metadata.namespace.as_deref() == Some(request.namespace)
+            && cluster.metadata.name.as_deref() == request.deleted_cluster;
+        let is_deleted = is_named || cluster.metadata.deletion_timestamp.is_some();
+        let is_removed = finalizer::release(client, &cluster, is_deleted).await?;
         ensure!(is_removed, "the volume claims of {} are changing; try again", cluster.name_any());
     }
 
@@ -202,12 +212,8 @@ async fn remove_finalizer<K: Declared>(
         if !object.finalizers().iter().any(|f| f == K::FINALIZER) {
             continue;
         }
-        let rest: Vec<&String> =
-            object.finalizers().iter().filter(|f| *f != K::FINALIZER).collect();
-        let version = object.resource_version();
-        let patch = json!({"metadata": {"finalizers": rest, "resourceVersion": version}});
-        let api = object.api(client);
-        api.patch(&object.name_any(), &PatchParams::default(), &Patch::Merge(patch)).await?;
+        let rest = object.finalizers().iter().map(String::as_str).filter(|f| *f != K::FINALIZER);
+        set_finalizers(&object.api(client), &object, rest).await?;
         count += 1;
     }
     Ok(count)

@@ -20,6 +20,7 @@ fn each_invalid_value_of_an_option_is_refused_with_a_valid_example() {
         "--domain",
         "--retire",
         "--retire-job",
+        "--deleted-cluster",
         "--protected-cluster",
     ]
     .map(|o| (o, NAMES));

@@ -7776,3 +7776,5 @@ spec:
             value: "true"
           - name: WEIR_RETIRE_JOB
             value: weir-retire
+          - name: WEIR_DELETED_CLUSTER
+            value: default

@@ -1,5 +1,11 @@
 {{- if .Values.cluster.create }}
 {{- include "weir.checkCluster" . }}
+{{- /* Helm would adopt it, and the new operator would then complete its deletion. */}}
+{{- if and .Release.IsInstall (.Capabilities.APIVersions.Has "weir.dev/v1alpha1/StreamCluster") }}
+{{- if ((lookup "weir.dev/v1alpha1" "StreamCluster" .Release.Namespace "default").metadata).deletionTimestamp }}
+{{- fail (printf "the StreamCluster default is still being deleted. To finish that and keep its volumes, run: kubectl -n %s patch streamcluster default --type=merge -p '{\"metadata\":{\"finalizers\":null}}'" .Release.Namespace) }}
+{{- end }}
+{{- end }}
 apiVersion: weir.dev/v1alpha1
 kind: StreamCluster
 metadata:

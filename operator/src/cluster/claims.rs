@@ -115,10 +115,11 @@ pub(super) fn retained(seen: &Seen) -> i32 {
         return 0;
     }
 
-    // Volumes may be lost, so this is the largest size of which more than half of the volumes exist.
+    // Volumes may be lost, so this is the largest size of which at least half of the volumes exist.
+    // A lone broker may have been leaving its records to the spare.
     let kept = seen.claims.iter().filter(|claim| claim.is_bound && !claim.terminating);
     let sizes = (1..).zip(kept).map(|(volumes, claim)| (volumes, claim.ordinal + 1));
-    sizes.filter(|(volumes, pods)| 2 * volumes > *pods).last().map_or(0, |(_, pods)| pods)
+    sizes.filter(|(volumes, pods)| 2 * volumes >= *pods).last().map_or(0, |(_, pods)| pods)
 }
 
 #[cfg(test)]

@@ -50,6 +50,7 @@ pub(super) fn report(
     if found.iter().all(|finding| finding.reason != COLOCATED) {
         found.extend(of_spread(spec, &status.conditions));
     }
+    found.extend(of_certificate(&status.conditions));
     let is_trouble = |at: &Finding| at.severity != Severity::Note && at.reason != NO_GRANT;
     let mut findings =
         Vec::from_iter(found.into_iter().filter(is_trouble).map(|at| shown(at, now)));
@@ -120,6 +121,19 @@ fn of_spread(spec: &StreamClusterSpec, conditions: &[Condition]) -> Option<Findi
         subject: Subject::Cluster,
         cause: colocated.message.clone(),
         remedy: "see Colocated in the runbook".to_owned(),
+    })
+}
+
+/// The brokers serve another certificate meanwhile, and cannot know that their clients refuse it.
+fn of_certificate(conditions: &[Condition]) -> Option<Finding> {
+    let reason = Reason::CertificateInvalid.name();
+    let invalid = conditions.iter().find(|c| c.type_ == reason && c.status == "True")?;
+    Some(Finding {
+        severity: Severity::Warning,
+        reason,
+        subject: Subject::Cluster,
+        cause: invalid.message.clone(),
+        remedy: format!("see {reason} in the runbook"),
     })
 }
 
@@ -283,6 +297,18 @@ mod tests {
         assert_eq!(after(&first, Observation::Silence("b"), 59), first);
         assert_eq!(after(&first, Observation::Silence("a"), 600), first);
         assert_eq!(after(&first, Observation::Silence("b"), 60).findings[0].cause, "b");
+    }
+
+    #[test]
+    fn a_certificate_that_cannot_be_used_is_a_finding() {
+        let conditions = serde_json::json!([{"type": "CertificateInvalid", "status": "True",
+            "reason": "CertificateInvalid", "message": "why", "lastTransitionTime": "2026-01-01T00:00:00Z"}]);
+        let conditions = serde_json::from_value(conditions).unwrap();
+        let mut status = StreamClusterStatus { conditions, ..Default::default() };
+
+        let (before, spec) = Default::default();
+        report(&mut status, &before, Observation::Nothing, &spec, Timestamp::UNIX_EPOCH);
+        assert_eq!(status.findings[0].cause, "why");
     }
 
     #[test]

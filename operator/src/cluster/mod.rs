@@ -29,7 +29,7 @@ mod recovery;
 mod redundancy;
 mod reminder;
 mod repair;
-pub mod retention;
+mod retention;
 pub mod security;
 pub mod seen;
 pub mod status;
@@ -67,6 +67,7 @@ use names::{LISTENER_LABEL, Names};
 use observe::observe;
 use owned::Foreign;
 use plan::Plan;
+use retention::Fate;
 use security::Security;
 use seen::Seen;
 use std::sync::Arc;
@@ -114,7 +115,7 @@ async fn reconcile_once(
     let security = Security::read(&context, &cluster, &names).await;
     if cluster.spec.paused || security.is_err() {
         // the StatefulSet is not applied then, and a pause is when administrators scale it
-        if let Err(error) = retention::correct(&context.client, &cluster, &names).await {
+        if let Err(error) = retention::apply(&context.client, &cluster, Fate::Kept).await {
             tracing::warn!(%error, "Kubernetes may delete volumes by mistake; retrying");
         }
         if let Err(error) = exemption::withdraw(&context, &names).await {
@@ -140,8 +141,8 @@ async fn reconcile_once(
     let mut plan = plan::plan(&security.cluster, &names, &seen, Timestamp::now());
     security.report_archive(&seen, &mut plan);
     // before the steps that can fail
-    if !retention::is_correct(&cluster, &names, &seen)
-        && let Err(error) = retention::correct(&context.client, &cluster, &names).await
+    if !retention::are_kept(&seen)
+        && let Err(error) = retention::apply(&context.client, &cluster, Fate::Kept).await
     {
         let text =
             format!("applying spec.deletionPolicy to the claims: {}", apply::explain(&error));

@@ -4,8 +4,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
 use kube::{Resource as _, ResourceExt as _};
 use std::collections::BTreeMap;
+use weir_crds::StreamCluster;
 pub use weir_crds::cluster::template::CONTAINER;
-use weir_crds::{DeletionPolicy, StreamCluster};
 
 /// Port for clients.
 pub const CLIENT_PORT: i32 = weir_settings_file::Protocol::Grpc.row().port as i32;
@@ -206,11 +206,7 @@ pub(crate) fn metadata(cluster: &StreamCluster, names: &Names, name: String) -> 
 
 /// Returns the metadata of an object that lasts as long as the volumes.
 pub(crate) fn data_metadata(cluster: &StreamCluster, names: &Names, name: String) -> ObjectMeta {
-    let mut metadata = metadata(cluster, names, name);
-    if cluster.spec.deletion_policy == DeletionPolicy::Retain {
-        metadata.owner_references = None;
-    }
-    metadata
+    ObjectMeta { owner_references: None, ..metadata(cluster, names, name) }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Observed state of a cluster, from which its next steps are planned.
 
-use super::claim_owner::ClaimOwner;
+use super::claim_owner::is_of_weir;
 use super::names::{
     ACCESS_ANNOTATION, CONTAINER, FILES_ANNOTATION, FILES_VOLUME, LOST_ANNOTATION, Names,
     OUTDATED_ANNOTATION, REMOVED_ANNOTATION, REPLACED_ANNOTATION, REPLACEMENT_ANNOTATION,
@@ -99,8 +99,8 @@ pub struct ClaimSeen {
     pub terminating: bool,
     /// When it was created.
     pub created: Option<Timestamp>,
-    /// What Kubernetes deletes it with.
-    pub owner: ClaimOwner,
+    /// Kubernetes would delete it with the StreamCluster or its StatefulSet.
+    pub has_owner: bool,
     /// Storage class, which Kubernetes fills in if it has a default.
     pub class: Option<String>,
     /// The claim has a volume.
@@ -340,7 +340,7 @@ impl ClaimSeen {
             },
             terminating: claim.metadata.deletion_timestamp.is_some(),
             created: claim.creation_timestamp().map(|time| time.0),
-            owner: ClaimOwner::of(claim),
+            has_owner: claim.owner_references().iter().any(is_of_weir),
             class: spec.storage_class_name,
             is_bound: status.phase.as_deref() == Some("Bound"),
             is_pending,

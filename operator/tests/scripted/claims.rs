@@ -2,8 +2,12 @@
 //! and that no broker gets the claim of an earlier one.
 
 use crate::ports::SECRETS;
+use crate::retirement::{DEPLOYMENT, REQUEST};
 use crate::world::{CLAIM, CLUSTER, PODS, SET, World, claim, condition};
 use serde_json::{Value, json};
+use std::future::pending;
+use weir_operator::retire::{Request, retire};
+use weir_operator::watched::Namespaces;
 
 /// Returns the uids of the objects whose paths are `prefix` and an ordinal.
 fn uids(world: &World, prefix: &str) -> Vec<Value> {
@@ -181,43 +185,88 @@ async fn claims_are_deleted_only_with_a_cluster_that_asks_for_it_also_without_po
 
         let set = world.server.get(SET).unwrap();
         assert_eq!(set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"], "Retain");
-        assert_eq!(
-            [0, 1, 7].map(owners),
-            [&["StreamCluster"][..], &["Backup", "StreamCluster"], &[]]
-        );
+        assert_eq!([0, 1, 7].map(owners), [&[][..], &["Backup"], &[]], "{field}");
 
-        world.server.change_spec(CLUSTER, "deletionPolicy", json!("Retain"));
-        run(&world, 1).await;
-        assert_eq!([0, 1].map(owners), [&[][..], &["Backup"]], "{field}");
-
-        world.server.change_spec(CLUSTER, "deletionPolicy", json!("Delete"));
-        run(&world, 1).await;
-        assert_eq!([0, 7].map(owners), [&["StreamCluster"][..], &[]], "{field}");
+        begin_deletion(&world);
+        world.reconcile(0).await.unwrap();
+        let owned = [&["StreamCluster"][..], &["Backup", "StreamCluster"], &[]];
+        assert_eq!([0, 1, 7].map(owners), owned, "{field}");
     }
+}
+
+fn begin_deletion(world: &World) {
+    world.server.change(|objects| {
+        objects.get_mut(CLUSTER).unwrap()["metadata"]["deletionTimestamp"] =
+            json!("2026-01-01T00:00:00Z");
+    });
+}
+
+/// Returns whether a claim and the two CAs have an owner, in which they must agree.
+fn is_data_owned(world: &World) -> bool {
+    let authorities = ["internal", "serving"].map(|ca| format!("{SECRETS}/default-{ca}-ca"));
+    let is_owned = |path: &String| {
+        world.server.get(path).unwrap()["metadata"]["ownerReferences"][0].is_object()
+    };
+    let of_claim = is_owned(&format!("{CLAIM}0"));
+    assert_eq!(authorities.each_ref().map(is_owned), [of_claim; 2]);
+    of_claim
+}
+
+async fn with_policy_delete() -> World {
+    let world = with_brokers(3).await;
+    world.server.change_spec(CLUSTER, "deletionPolicy", json!("Delete"));
+    run(&world, 2).await;
+    assert!(!is_data_owned(&world));
+    world
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_deleted_without_its_dependents_keeps_its_data() {
+    for (path, field, value) in [
+        (CLUSTER, "finalizers", json!(["weir.dev/deletion-policy", "orphan"])),
+        (SET, "ownerReferences", json!([])),
+    ] {
+        let world = with_policy_delete().await;
+        begin_deletion(&world);
+        world.server.change(|objects| objects.get_mut(path).unwrap()["metadata"][field] = value);
+
+        world.reconcile(0).await.unwrap();
+        assert!(!is_data_owned(&world), "{field}");
+    }
+}
+
+#[tokio::test]
+async fn an_uninstallation_condemns_only_the_data_of_its_own_cluster_and_can_be_repeated() {
+    let world = with_policy_delete().await;
+    let deployment = json!({"metadata": {}, "spec": {"selector": {}, "template": {}}});
+    world.server.change(|objects| drop(objects.insert(DEPLOYMENT.to_owned(), deployment)));
+    let watched = Namespaces::new(&["shop".to_owned()]);
+    let is_owned_after = async |deleted_cluster| {
+        let request = Request { deleted_cluster, ..REQUEST };
+        retire(world.server.client(), request, &watched, pending()).await.unwrap();
+        is_data_owned(&world)
+    };
+
+    assert!(!is_owned_after(None).await);
+    assert!(is_owned_after(Some("default")).await);
+    world.server.change_spec(CLUSTER, "deletionPolicy", json!("Retain"));
+    assert!(!is_owned_after(Some("default")).await);
 }
 
 #[tokio::test]
 async fn the_policy_at_the_time_of_the_deletion_decides() {
     for (policy, is_owned) in [("Retain", false), ("Delete", true)] {
-        let world = with_brokers(3).await;
-        world.server.change_spec(CLUSTER, "deletionPolicy", json!("Delete"));
-        run(&world, 2).await;
+        let world = with_policy_delete().await;
         let finalizers =
             || world.server.get(CLUSTER).map(|at| at["metadata"]["finalizers"].clone());
         assert_eq!(finalizers(), Some(json!(["weir.dev/deletion-policy"])));
 
-        world.server.change(|objects| {
-            objects.get_mut(CLUSTER).unwrap()["metadata"]["deletionTimestamp"] =
-                json!("2026-01-01T00:00:00Z");
-        });
+        begin_deletion(&world);
         world.server.change_spec(CLUSTER, "deletionPolicy", json!(policy));
         world.reconcile(0).await.unwrap();
 
         assert!(finalizers().is_none_or(|all| all[0].is_null()));
-        for path in [format!("{CLAIM}0"), format!("{SECRETS}/default-internal-ca")] {
-            let object = world.server.get(&path).unwrap();
-            assert_eq!(object["metadata"]["ownerReferences"][0].is_object(), is_owned, "{path}");
-        }
+        assert_eq!(is_data_owned(&world), is_owned);
     }
 }
 

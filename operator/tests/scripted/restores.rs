@@ -20,12 +20,12 @@ async fn the_authorities_last_as_long_as_the_volumes() {
     world.until_settled(3, &mut |_| 0).await;
     let keys = names.map(|name| secret(&world.server, name).unwrap());
 
-    for (policy, is_owned) in [("Delete", true), ("Retain", false)] {
+    for policy in ["Delete", "Retain"] {
         world.server.change_spec(CLUSTER, "deletionPolicy", json!(policy));
         world.reconcile(0).await.unwrap();
         for name in names {
             let found = world.server.get(&format!("{SECRETS}/{name}")).unwrap();
-            assert_eq!(found["metadata"]["ownerReferences"].is_array(), is_owned, "{policy}");
+            assert!(found["metadata"]["ownerReferences"].is_null(), "{policy}");
         }
     }
 

@@ -8,10 +8,15 @@ use std::sync::Arc;
 use weir_operator::health::Health;
 use weir_operator::retire::{Refusal, Request, report_job, retire};
 
-pub(crate) const REQUEST: Request<'static> =
-    Request { namespace: "shop", deployment: "operator", job: None, protected_cluster: None };
+pub(crate) const REQUEST: Request<'static> = Request {
+    namespace: "shop",
+    deployment: "operator",
+    job: None,
+    deleted_cluster: None,
+    protected_cluster: None,
+};
 
-const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/operator";
+pub(crate) const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/operator";
 const JOB: &str = "/apis/batch/v1/namespaces/shop/jobs/weir-retire";
 
 fn created_at(minute: u8) -> Value {

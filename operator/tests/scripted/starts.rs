@@ -54,7 +54,7 @@ async fn reconcile_without_pods(server: &Server, turns: usize) {
     }
 }
 
-/// Returns a cluster that owns its claims, of which none is bound, and whose class was corrected.
+/// Returns a cluster with the policy `Delete`, whose claims are not bound, and whose class was corrected.
 async fn with_corrected_class() -> Server {
     let server = Server::with(&[(CLUSTER, cluster_object())]);
     server.change_spec(CLUSTER, "deletionPolicy", json!("Delete"));

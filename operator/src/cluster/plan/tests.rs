@@ -118,6 +118,9 @@ fn a_new_cluster_starts_a_broker_for_each_retained_volume() {
     };
     assert_eq!(pods(&[0, 1, 2, 3, 4, 5, 6], None), 7);
     assert_eq!(pods(&[1, 2, 3], None), 4, "the first volume is lost");
+    let spare = vec![ClaimSeen { ordinal: 1, is_bound: true, ..Default::default() }];
+    let of_lone_broker = decide(1, &Seen { claims: spare, ..Default::default() });
+    assert_eq!(of_lone_broker.wanted.pods, 2, "only the spare of a replacement has a volume");
     assert_eq!(pods(&[3, 4], None), 3, "volumes that are kept for a rescue");
     assert_eq!(pods(&[0, 1, 2, 3, 4], Some(3)), 3, "the first three are new");
 }

@@ -34,8 +34,13 @@ pub(crate) async fn release(
         DeletionPolicy::Delete if is_deleted => Fate::DeletedWithCluster,
         _ => Fate::Kept,
     };
-    if !retention::apply(client, cluster, fate).await? {
-        return Ok(false);
+    match retention::apply(client, cluster, fate).await {
+        Ok(true) => {}
+        // The deletion of a namespace takes the operator's Role there, and must not wait for ever.
+        Err(kube::Error::Api(refusal)) if refusal.code == 403 => {
+            tracing::warn!(cause = refusal.message, "the volumes keep the owners that they have");
+        }
+        unfinished => return unfinished,
     }
 
     if has_finalizer(cluster) {

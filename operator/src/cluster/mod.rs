@@ -144,8 +144,7 @@ async fn reconcile_once(
     if !retention::are_kept(&seen)
         && let Err(error) = retention::apply(&context.client, &cluster, Fate::Kept).await
     {
-        let text =
-            format!("applying spec.deletionPolicy to the claims: {}", apply::explain(&error));
+        let text = format!("removing the owners of the claims: {}", apply::explain(&error));
         plan.report_blocked(Reason::ApplyFailed, &text);
     }
     let executed = execute_plan(&context, &cluster, &names, &security, &seen, &mut plan).await;

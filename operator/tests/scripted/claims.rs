@@ -236,6 +236,17 @@ async fn a_cluster_that_is_deleted_without_its_dependents_keeps_its_data() {
 }
 
 #[tokio::test]
+async fn a_cluster_is_deleted_although_the_operator_has_lost_its_role() {
+    let world = with_policy_delete().await;
+    begin_deletion(&world);
+    world.server.refuse_all(CLAIM.rsplit_once('/').unwrap().0, 403);
+
+    world.reconcile(0).await.unwrap();
+    assert!(world.server.get(CLUSTER).is_none_or(|at| at["metadata"]["finalizers"][0].is_null()));
+    assert!(!is_data_owned(&world));
+}
+
+#[tokio::test]
 async fn an_uninstallation_condemns_only_the_data_of_its_own_cluster_and_can_be_repeated() {
     let world = with_policy_delete().await;
     let deployment = json!({"metadata": {}, "spec": {"selector": {}, "template": {}}});

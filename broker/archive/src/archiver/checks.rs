@@ -159,18 +159,26 @@ impl Archiver {
             let mut wanted = self.in_all_shards(list).await;
             {
                 let now_ms = self.host.now_ms();
-                let damaged = &mut self.shared.lock().checks.damaged;
-                damaged.retain(|group, _| wanted.iter().any(|(at, _)| at.group == *group));
+                let is_wanted =
+                    |group: &RaftGroupId| wanted.iter().any(|(at, _)| at.group == *group);
+                let mut shared = self.shared.lock();
+                shared.failing_reads.retain(|group, _| is_wanted(group));
+                let damaged = &mut shared.checks.damaged;
+                damaged.retain(|group, _| is_wanted(group));
                 wanted
                     .retain(|(at, _)| damaged.get(&at.group).is_none_or(|at| at.due_ms <= now_ms));
             }
 
-            let verify = |(listed, removal)| self.verify_removal(archive, listed, removal);
+            let verify = |(listed, removal): (Listed, Removal)| async move {
+                let group = listed.group;
+                let outcome = self.verify_removal(archive, listed, removal).await;
+                let now_ms = self.host.now_ms();
+                self.shared.lock().failing_reads.entry(group).or_default().record(&outcome, now_ms);
+                outcome
+            };
             let steps = stream::iter(wanted).map(verify).buffer_unordered(GROUPS_MAX);
             let outcomes = steps.collect::<Vec<_>>().await;
-            let outcome = outcomes.iter().try_for_each(|outcome| outcome.clone().map(drop));
-            self.shared.lock().failing_reads.record(&outcome, self.host.now_ms());
-            if let Err(error) = outcome {
+            if let Some(error) = outcomes.iter().find_map(|outcome| outcome.clone().err()) {
                 self.host.report(Event::Failed("verify a segment", error));
                 self.host.sleep(ROUND_MS).await;
             } else if !outcomes.contains(&Ok(true)) {

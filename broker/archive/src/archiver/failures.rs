@@ -14,9 +14,9 @@ pub(super) struct Failures {
 }
 
 impl Failures {
-    pub(super) fn record(&mut self, outcome: &Result<(), ArchiveError>, now_ms: u64) {
+    pub(super) fn record<T>(&mut self, outcome: &Result<T, ArchiveError>, now_ms: u64) {
         match outcome {
-            Ok(()) => self.cause = None,
+            Ok(_) => self.cause = None,
             Err(ArchiveError::Bucket(cause)) => {
                 let first_ms = if self.is_recent(now_ms) { self.during_ms.0 } else { now_ms };
                 *self = Self { during_ms: (first_ms, now_ms), cause: Some(cause.clone()) };

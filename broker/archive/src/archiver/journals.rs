@@ -53,7 +53,12 @@ impl Archiver {
         }
         let error = error.or_else(|| {
             let (shared, now_ms) = (self.shared.lock(), self.host.now_ms());
-            let of_reads = || shared.failing_reads.lasting("segments cannot be read", now_ms);
+            let of_reads = || {
+                shared
+                    .failing_reads
+                    .values()
+                    .find_map(|of| of.lasting("segments cannot be read", now_ms))
+            };
             shared.failing_uploads.lasting("no segment can be uploaded", now_ms).or_else(of_reads)
         });
         let obstacle = error.map(Into::into).or_else(|| {

@@ -51,6 +51,7 @@ use bytes::Bytes;
 use messages::{Question, QuestionKind, Reply, ReplyKind};
 use parking_lot::Mutex;
 use prost::Message as _;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_core::archive::ArchiveLimits;
 use weir_core::archive::points::{CallId, ClosingId, PointLimits, Request};
@@ -98,7 +99,7 @@ struct Shared {
     seeding_obstacle: Option<messages::Obstacle>,
     failing_uploads: failures::Failures,
     /// Those of reading segments back.
-    failing_reads: failures::Failures,
+    failing_reads: BTreeMap<RaftGroupId, failures::Failures>,
     checks: checks::Checks,
     seen_journals: chains::SeenJournals,
     /// The point that this broker has created last, while it is the controller.

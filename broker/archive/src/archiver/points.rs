@@ -107,6 +107,7 @@ impl Archiver {
         shared.broken_listings = 0;
         shared.unseen_point = None;
         shared.is_full = false;
+        shared.sweep_failure = None;
         shared.wanted_horizon = None;
         shared.status = None;
     }

@@ -8,6 +8,9 @@ use weir_core::machine::metadata::state::MetadataState;
 /// An attempt at a point counts as late after this many intervals.
 const LATE_INTERVALS: u64 = 3;
 
+const FENCED_STANDBY: &str = "a standby needs empty volumes and an empty url, and this cluster \
+                              serves again only without that section, at another url";
+
 /// How well the archive follows the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
@@ -239,7 +242,7 @@ impl Archiver {
                 (State::PromotionRefused, text.to_owned())
             }
             (None, State::Fenced) if tracker.ignores_standby => {
-                (state, format!("{message}; a standby needs empty volumes and an empty url"))
+                (state, format!("{message}; {FENCED_STANDBY}"))
             }
             _ => (state, message),
         };

@@ -9,7 +9,7 @@ use weir_engine::Engine;
 use weir_engine::runtime::clock;
 use weir_settings_file::Settings;
 
-/// Time after which a first point that could not be read is read again.
+/// Time for a read of the first point, and between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Tells the engine the result. While the first point cannot be read, the settings decide.
@@ -23,8 +23,9 @@ pub(super) async fn determine(engine: &Engine, mut settings: watch::Receiver<Arc
         let used = settings.borrow_and_update().clone();
         if let Some((archive, standby)) = used.archive.as_ref().zip(used.standby.as_ref()) {
             let own = bucket::open_lazily(&archive.url, Credentials::Own, engine.metrics.clone());
-            let found = own.find_point(recovery.point).await;
-            if let Ok(Some(first)) = &found
+            let read = tokio::time::timeout(RETRY_INTERVAL, own.find_point(recovery.point)).await;
+            let found = read.ok().and_then(Result::ok);
+            if let Some(Some(first)) = &found
                 && first.cluster_id == meta.cluster_id
                 && first.recovery_term > 0
             {
@@ -32,7 +33,7 @@ pub(super) async fn determine(engine: &Engine, mut settings: watch::Receiver<Arc
             }
 
             engine.archive.set_successor(standby.replaces.is_some());
-            if found.is_err() {
+            if found.is_none() {
                 clock::pause(RETRY_INTERVAL).await;
                 continue;
             }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use weir_archive::Objects;
-use weir_archive::format::POINTS;
+use weir_archive::format::{POINTS, SEGMENTS};
 
 /// Longest time of a request or a response without faults, ms.
 const TRANSIT_MS_MAX: u64 = 20;
@@ -27,6 +27,8 @@ struct Contents {
     /// Damaged objects, which may be deleted although they are needed.
     truncated: BTreeSet<String>,
     denies_standbys: bool,
+    /// Segments are in an offline storage class.
+    refuses_segments: bool,
     hides_points: bool,
 }
 
@@ -72,6 +74,11 @@ impl Bucket {
     /// reads points whole, still finds them.
     pub fn set_points_hidden(&self, are_hidden: bool) {
         self.0.lock().hides_points = are_hidden;
+    }
+
+    /// Moves all segments, also later ones, to an offline storage class, or back.
+    pub fn set_segments_offline(&self, are_offline: bool) {
+        self.0.lock().refuses_segments = are_offline;
     }
 
     /// Hides an object from the brokers.
@@ -236,13 +243,18 @@ impl Objects for Connection {
         let key = key.to_owned();
         let source = self.source.clone();
         let asks_for_point = key.starts_with(POINTS) && range == Some(0..1);
-        self.request(Request::Get, move |world| {
+        let read = self.request(Request::Get, move |world| {
             let bucket = source.unwrap_or_else(|| world.bucket());
+            if key.starts_with(SEGMENTS) && bucket.0.lock().refuses_segments {
+                return Err("403 Forbidden: InvalidObjectState".to_owned());
+            }
+
             let is_hidden = asks_for_point && bucket.0.lock().hides_points;
             let found = bucket.get(&key, range).filter(|_| !bucket.is_lost(&key) && !is_hidden);
             world.archiving().read_bytes += found.as_ref().map_or(0, |bytes| bytes.len() as u64);
-            found
-        })
+            Ok(found)
+        });
+        read.map(Result::flatten).boxed()
     }
 
     fn list<'a>(&'a self, folder: &'a str) -> BoxFuture<'a, Result<Vec<(String, u64)>, String>> {

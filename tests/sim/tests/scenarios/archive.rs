@@ -278,6 +278,21 @@ fn a_segment_with_a_changed_byte_is_replaced_before_its_records_leave() {
 }
 
 #[test]
+fn segments_that_cannot_be_read_back_are_reported() {
+    let world = World::new(1, 3, 3).with_topics(|spec| spec.local_retention_bytes = 1);
+    let mut world = without_sweeps(world);
+    world.bucket().set_segments_offline(true);
+    world.run(25_000, Faults::None);
+    assert!(world.archive_status().unwrap().message.contains("segments cannot be read"));
+    assert_eq!(world.local_starts(), [0; 3]);
+
+    world.bucket().set_segments_offline(false);
+    world.run(10_000, Faults::None);
+    assert_eq!(world.archive_state(), Some(State::Current));
+    finish(&mut world);
+}
+
+#[test]
 fn a_bucket_that_refuses_deletions_gets_points() {
     let mut world = without_sweeps(World::new(1, 3, 3));
     world.refuse_deletions();

@@ -145,6 +145,22 @@ async fn publishing_continues_while_the_bucket_is_away_and_the_archive_catches_u
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_from_a_snapshot_marks_the_archive_that_it_leaves() {
+    let folder = tempfile::tempdir().unwrap();
+    let [earlier, later, copy] = ["earlier", "later", "copy"].map(|name| folder.path().join(name));
+    let (original, client) = launch(archiving(1, &earlier));
+    has_state(&client, ArchiveState::Current).await;
+    let stopped = original.stop();
+    crate::archive_moves::copy(stopped.data.path(), &copy);
+    let (original, client) = launch(stopped);
+    points_continue(&client, 3).await;
+    drop(original);
+
+    let _restored = archiving(1, &later).data(&copy).start();
+    eventually("it is marked", async || earlier.join("departures").is_dir()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_clone_of_a_volume_is_fenced() {
     let folder = tempfile::tempdir().unwrap();
     let [bucket, copy] = ["bucket", "copy"].map(|name| folder.path().join(name));

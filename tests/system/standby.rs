@@ -641,6 +641,25 @@ async fn a_standby_serves_its_copies_after_a_lost_region_and_fences_the_source_l
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_archive_that_fails_when_its_cluster_leaves_is_marked_once_it_returns() {
+    let [earlier, later] = [(); 2].map(|()| Bucket::create());
+    let site = Site::primary(1, &earlier).await;
+    points_continue(&site.client, 1).await;
+
+    earlier.disconnect();
+    write_settings(site.folder.path(), &later.url(), json!({}));
+    let has_moved = |status: &ArchiveStatus| {
+        status.url == later.url() && status.state() == ArchiveState::Current
+    };
+    status_shows(&site.client, "it continues at the new url", has_moved).await;
+    let _restarted = site.restart();
+
+    earlier.connect();
+    let is_left = async || !files(&earlier.objects().join("departures")).is_empty();
+    eventually("the archive is marked", is_left).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_a_named_point_is_promoted_from_an_archive_that_its_cluster_has_left() {
     for has_new_url in [true, false] {
         let [earlier, later, own] = [(); 3].map(|()| Bucket::create());

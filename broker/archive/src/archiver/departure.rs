@@ -16,6 +16,18 @@ const MARK_MS: u64 = 5_000;
 const CHECK_MS: u64 = 5_000;
 /// Attempts of one process to mark a removed archive, whose bucket may be gone for good.
 const MARKS_MAX: u32 = 60;
+/// Longest time between two attempts to mark an earlier archive.
+const MARK_PAUSE_MS_MAX: u64 = 900_000;
+
+/// When the cluster has left an archive.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Leaving {
+    /// The mark also follows points that the cluster does not know, because its volumes were rolled
+    /// back. If their author still runs, its next point voids the mark.
+    Now,
+    /// Such points may be those of a copy of this cluster that has stopped since.
+    Earlier,
+}
 
 /// A mark is found by its key alone.
 fn mark_after(last: &Point) -> ObjectWriter {
@@ -90,36 +102,82 @@ impl Archiver {
     pub(super) async fn leave_earlier_url(&self, meta: &MetadataState) {
         let earlier = self.unmarked_claim(meta).filter(|claim| claim.url != self.settings.url);
         if let Some((claim, open)) = earlier.zip(self.opener.as_ref()) {
-            self.leave(&open(&claim.url), claim, meta).await;
+            let is_marked = self.leave(&open(&claim.url), claim, meta, Leaving::Now).await;
+            self.shared.lock().unmarked = (!is_marked).then(|| claim.clone());
         }
+    }
+
+    /// Marks the earlier archives whose buckets have failed when the cluster left them. The metadata
+    /// has their claims, unless the new URL has a copy.
+    pub(super) async fn mark_late(&self) {
+        let Some(open) = &self.opener else { return };
+        let mut pause_ms = CHECK_MS;
+        loop {
+            self.host.sleep(pause_ms).await;
+            let office = self.host.in_shard(FIRST_SHARD, |node| Office::of(node)).await;
+            let Ok(Some(Office { meta, .. })) = office else { continue };
+            if meta.archive().is_none_or(|claim| claim.url != self.settings.url) {
+                continue;
+            }
+
+            let unmarked = self.shared.lock().unmarked.clone();
+            let earlier = meta.archives.iter().map(|claim| (claim, Leaving::Earlier));
+            let mut has_failed = false;
+            for (claim, when) in unmarked.iter().map(|claim| (claim, Leaving::Now)).chain(earlier) {
+                let has_served = !claim.is_replaced && !claim.is_demoted;
+                if claim.url != self.settings.url && has_served && !self.has_marked(claim) {
+                    has_failed |= !self.leave(&open(&claim.url), claim, &meta, when).await;
+                }
+            }
+            pause_ms = if has_failed { MARK_PAUSE_MS_MAX.min(2 * pause_ms) } else { CHECK_MS };
+        }
+    }
+
+    fn has_marked(&self, claim: &ArchiveClaim) -> bool {
+        self.shared.lock().marked_tokens.contains(&claim.token)
     }
 
     /// A cluster that refuses clients has no later records, and needs no mark.
     fn unmarked_claim<'a>(&self, meta: &'a MetadataState) -> Option<&'a ArchiveClaim> {
-        let marked = self.shared.lock().marked_token;
-        meta.archive().filter(|claim| marked != Some(claim.token) && !meta.refuses_clients())
+        meta.archive().filter(|claim| !self.has_marked(claim) && !meta.refuses_clients())
     }
 
-    async fn leave(&self, archive: &Archive, claim: &ArchiveClaim, meta: &MetadataState) {
+    /// Returns false if the bucket has failed.
+    async fn leave(
+        &self,
+        archive: &Archive,
+        claim: &ArchiveClaim,
+        meta: &MetadataState,
+        when: Leaving,
+    ) -> bool {
         let late = || Err(ArchiveError::Bucket("the bucket does not answer".to_owned()));
-        let marked = self.host.within(MARK_MS, self.mark_left(archive, meta)).await;
+        let marked = self.host.within(MARK_MS, self.mark_left(archive, meta, when)).await;
 
-        match marked.unwrap_or_else(late) {
-            Ok(()) => self.shared.lock().marked_token = Some(claim.token),
-            Err(error) => {
-                self.host.report(Event::Failed("mark the earlier archive as left", error))
-            }
+        if let Err(error) = marked.unwrap_or_else(late) {
+            self.host.report(Event::Failed("mark the earlier archive as left", error));
+            return false;
         }
+        self.shared.lock().marked_tokens.insert(claim.token);
+        true
     }
 
-    async fn mark_left(&self, archive: &Archive, meta: &MetadataState) -> Result<(), ArchiveError> {
+    async fn mark_left(
+        &self,
+        archive: &Archive,
+        meta: &MetadataState,
+        when: Leaving,
+    ) -> Result<(), ArchiveError> {
         let newest = self.find_newest(archive, &Newest::default()).await?;
-        if let Some(last) = newest.point.as_deref().filter(|_| newest.is_own(meta)) {
+        let is_left = match when {
+            Leaving::Now => newest.successor(meta).is_none(),
+            Leaving::Earlier => newest.is_own(meta),
+        };
+        if let Some(last) = newest.point.as_deref().filter(|_| is_left) {
             archive.create(mark_after(last)).await?;
         }
 
         // That promotion may be long past, so it does not stop this cluster.
-        if let Some(successor) = newest.successor(meta) {
+        if let Some(successor) = newest.successor(meta).filter(|_| when == Leaving::Now) {
             let text =
                 format!("the cluster {successor} was promoted from it, and may serve as well");
             self.host
@@ -151,7 +209,7 @@ impl Archiver {
             if let Ok(Some(Office { meta, .. })) = office {
                 if let Some(claim) = self.unmarked_claim(&meta).filter(|_| marks < MARKS_MAX) {
                     marks += 1;
-                    self.leave(&self.archive, claim, &meta).await;
+                    self.leave(&self.archive, claim, &meta, Leaving::Now).await;
                 }
 
                 status = self.trouble_with_removed(&meta, &mut unneeded_token).await.map(|error| {

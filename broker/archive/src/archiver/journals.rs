@@ -1,6 +1,6 @@
 //! A broker's part of a point: the journals of the groups that it has noted.
 
-use super::messages::{GroupOrder, JournalOrder, Journaled};
+use super::messages::{GroupOrder, JournalOrder, Journaled, Obstacle};
 use super::{Archiver, Event, ObjectKind};
 use crate::ArchiveError;
 use crate::format::{GroupRecord, JournalName, ObjectWriter, Piece, PiecePlace, PointMark};
@@ -12,6 +12,9 @@ use weir_core::storage::StoreError;
 
 /// Limit of the pieces that one turn of a shard plans. Each may encode a state.
 const PLANS_AT_ONCE_MAX: usize = 128;
+
+const DEMOTED_ALONE: &str = "its settings have demoted, unlike the controller's, so the cluster stops \
+                             if it becomes the controller; give all brokers the same section";
 
 /// A group that is being written.
 struct Pending {
@@ -65,6 +68,8 @@ impl Archiver {
             let shared = self.shared.lock();
             shared.seeding_obstacle.clone().or_else(|| shared.checks.obstacle())
         });
+        let differs = || Obstacle::Unsuitable(DEMOTED_ALONE.to_owned());
+        let obstacle = obstacle.or_else(|| (self.is_demoted && order.is_undemoted).then(differs));
         Journaled { groups, obstacle }
     }
 

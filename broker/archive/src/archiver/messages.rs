@@ -92,6 +92,9 @@ pub(super) struct JournalOrder {
     /// Whether the bucket has lost its last points, and so perhaps segments.
     #[prost(bool, tag = "6")]
     pub(super) follows_gap: bool,
+    /// Whether the controller's settings are known to lack `demoted`.
+    #[prost(bool, tag = "7")]
+    pub(super) is_undemoted: bool,
 }
 
 #[derive(Clone, Copy, prost::Message)]

@@ -51,7 +51,7 @@ use bytes::Bytes;
 use messages::{Question, QuestionKind, Reply, ReplyKind};
 use parking_lot::Mutex;
 use prost::Message as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use weir_core::archive::ArchiveLimits;
 use weir_core::archive::points::{CallId, ClosingId, PointLimits, Request};
@@ -122,8 +122,10 @@ struct Shared {
     unfenced: Option<String>,
     /// Its last point, if that has turned out to be much later than the promoted one.
     missed_point: Option<u64>,
-    /// Token of the claim whose archive this broker has marked as left.
-    marked_token: Option<u64>,
+    /// Tokens of the claims whose archives this broker has marked as left.
+    marked_tokens: BTreeSet<u64>,
+    /// The claim whose archive it has failed to mark when it left.
+    unmarked: Option<ArchiveClaim>,
     /// The newest point after an accepted loss, and the monotonic time at which it was found.
     watched: Option<(u64, u64)>,
 }
@@ -204,7 +206,8 @@ impl Archiver {
             self.find_losses(),
             self.refine_indexes(),
             self.seed_replicas(),
-            self.fence_late()
+            self.fence_late(),
+            self.mark_late()
         );
     }
 

@@ -146,11 +146,11 @@ impl Archiver {
             self.check_gap_is_shared(meta, newest.number).await?;
         }
         let kept = self.needed_archive(meta, found.as_ref()).await?;
-        self.probe().await?;
 
         let id = match found {
             Some(root) => root.id,
             None => {
+                self.probe().await?;
                 let root = Root {
                     id: kept.unwrap_or_else(|| self.host.random().max(1)),
                     cluster_id: meta.cluster_id.clone(),

@@ -216,6 +216,10 @@ impl Archiver {
         let newest = self.find_newest(&self.archive, &known).await?;
         self.check_copy(meta, meta.claim_to(archive), &newest).await?;
         newest.check_descent(meta)?;
+        // A replaced cluster must find its fence even if it may no longer write.
+        if newest.successor(meta).is_none() {
+            self.probe().await?;
+        }
         self.check_gap_is_shared(meta, newest.number).await?;
         let has_stopped = self.is_demoted && meta.refuses_clients() && newest.is_own(meta);
         let last = newest.point.clone().filter(|point| has_stopped && point.is_final);
@@ -245,7 +249,13 @@ impl Archiver {
         let mark = PointMark { number: claim.number, time_ms: time_ms.unwrap_or(0) };
         let follows_gap =
             claim.number > newest.number + 1 || known.number > newest.number || last.is_some();
-        let order = JournalOrder { archive, point: mark, follows_gap, ..Default::default() };
+        let order = JournalOrder {
+            archive,
+            point: mark,
+            follows_gap,
+            is_undemoted: !self.is_demoted,
+            ..Default::default()
+        };
         let journals = self.collect_journals(order, meta, &noted, parent).await;
 
         let mut obstacle = journals.obstacle.clone();

@@ -199,6 +199,19 @@ fn a_running_primary_is_fenced_and_refuses_publishes() {
 }
 
 #[test]
+fn a_primary_that_may_no_longer_write_finds_its_fence() {
+    let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
+    (1..=3).for_each(|broker| primary.stop(BrokerId(broker), FOREVER_MS));
+    standby.promote(Promotion::Exact, &primary);
+    standby.await_promotion(&mut primary);
+
+    primary.fill_bucket();
+    (1..=3).for_each(|broker| primary.start_again(BrokerId(broker)));
+    standby.run_beside(&mut primary, 10_000, Faults::None);
+    assert_eq!(primary.archive_role(), Some(Role::Fenced));
+}
+
+#[test]
 fn a_fenced_primary_stays_so_when_its_bucket_is_emptied() {
     let (mut primary, mut standby) = followed(World::new(1, 3, 3), StandbyBucket::Own);
     standby.promote(Promotion::Exact, &primary);

@@ -4,6 +4,7 @@ use super::names::Names;
 use super::seen::Seen;
 use crate::conditions::ConditionUpdate;
 use crate::reason::Reason;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use k8s_openapi::jiff::Timestamp;
 use weir_crds::StreamCluster;
 
@@ -15,11 +16,22 @@ pub(super) struct Hibernation {
     pub(super) conditions: [ConditionUpdate; 3],
 }
 
-/// Returns true if the brokers of a cluster are stopped on purpose, or are about to be. A pause
-/// or a deleted claim keeps them running.
+/// Returns true if the brokers of a cluster are stopped on purpose, or are about to be. A pause,
+/// a deleted claim or a failing step keeps them running.
 pub fn is_in_force(cluster: &StreamCluster) -> bool {
     let has_pods = cluster.status.as_ref().is_some_and(|status| status.brokers > Some(0));
-    cluster.spec.is_hibernated() && !(cluster.spec.paused && has_pods) && !is_held(cluster)
+    let keeps_running = cluster.spec.paused && has_pods || is_held(cluster) || is_stuck(cluster);
+    cluster.spec.is_hibernated() && !keeps_running
+}
+
+/// Returns true if brokers serve, and the status of this spec does not say that they are being stopped.
+fn is_stuck(cluster: &StreamCluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| {
+        let is_stopping = |c: &Condition| c.type_ == "Progressing" && c.status == "True";
+        status.observed_generation == cluster.metadata.generation
+            && status.ready_brokers > Some(0)
+            && !status.conditions.iter().any(is_stopping)
+    })
 }
 
 /// Returns true if the status says that stopping a broker would delete its volume.

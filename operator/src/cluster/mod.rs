@@ -240,7 +240,15 @@ async fn execute_plan(
     }
     let mut renewed = Ok(());
     if has_template {
-        apply_set(context, seen, &children, plan).await?;
+        let applied = apply_set(context, seen, &children, plan).await;
+        // a template that Kubernetes refuses must not prevent a hibernation
+        if let Some((running, had)) = plan.wanted.running.zip(seen.pods_wanted)
+            && applied.is_err()
+            && running != had
+        {
+            scale_set(context, names, running).await?;
+        }
+        applied?;
         renewed = volumes::renew_template(context, cluster, names, seen, &plan.wanted.set).await;
     } else if let Some(had) = seen.pods_wanted {
         let members = plan::known_brokers(&plan.status, names);

@@ -36,6 +36,8 @@ struct State {
     when_read: Option<(String, Change)>,
     /// changes of objects below this path are refused with this code
     refuses: Option<(String, u16)>,
+    /// the object at this path is invalid if it is applied whole
+    invalid: Option<String>,
     /// all requests below this path are refused with this code
     refuses_all: Option<(String, u16)>,
     /// the next event of the watch of each collection
@@ -108,6 +110,11 @@ impl State {
             && path.starts_with(below)
         {
             return refused(StatusCode::from_u16(*code).unwrap(), "denied by a webhook");
+        }
+        let is_whole =
+            || serde_json::from_slice::<Value>(body).is_ok_and(|at| at["kind"].is_string());
+        if self.invalid.as_deref() == Some(path) && is_whole() {
+            return refused(StatusCode::UNPROCESSABLE_ENTITY, "Invalid");
         }
         if let Some((_, code)) = self.refuses_all.as_ref().filter(|(at, _)| path.starts_with(at)) {
             let code = StatusCode::from_u16(*code).unwrap();
@@ -282,6 +289,11 @@ impl Server {
     /// Returns true if no watch has taken an announced event yet.
     pub(crate) fn has_announcements(&self) -> bool {
         !self.state().announced.is_empty()
+    }
+
+    /// Refuses to apply an object, but lets single fields of it change.
+    pub(crate) fn find_invalid(&self, path: &str) {
+        self.state().invalid = Some(path.to_owned());
     }
 
     /// Forbids all requests below a path.

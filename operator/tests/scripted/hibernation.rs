@@ -76,6 +76,25 @@ async fn a_pod_that_does_not_end_delays_the_others_only_for_its_grace_period() {
 }
 
 #[tokio::test]
+async fn a_hibernation_counts_only_if_it_stops_the_brokers_which_a_refused_template_does_not_prevent()
+ {
+    let is_in_force =
+        |world: &World| weir_operator::cluster::hibernation::is_in_force(&cluster(world));
+    let world = stoppable().await;
+    world.server.change_spec(CLUSTER, "hibernated", json!(true));
+    assert!(is_in_force(&world));
+
+    world.server.refuse(SET, Some(403));
+    world.reconcile(0).await.unwrap_err();
+    assert!(!is_in_force(&world));
+
+    world.server.refuse(SET, None);
+    world.server.find_invalid(SET);
+    world.reconcile(0).await.unwrap_err();
+    assert_eq!(world.server.get(SET).unwrap()["spec"]["replicas"], 2);
+}
+
+#[tokio::test]
 async fn a_hibernated_cluster_has_its_gauge_and_does_not_count_as_unready() {
     let world = stoppable().await;
     world.server.change_spec(CLUSTER, "hibernated", json!(true));

@@ -234,6 +234,35 @@ async fn copies_of_a_majority_never_call_the_member_that_was_not_copied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_copy_that_was_tried_beside_its_cluster_counts_as_rolled_back() {
+    let mut live = Brokers::formed().await;
+    live.running.clear();
+    let mut copies = Brokers::new();
+    for broker in 0..3 {
+        fs::rename(live.kill_and_copy(broker), copies.volume(broker)).unwrap();
+    }
+    for _start in 0..2 {
+        (0..3).for_each(|broker| copies.start(broker, &[0, 1, 2]));
+        copies.succeeds("publish t tried").await;
+        copies.succeeds("cluster health").await;
+    }
+    copies.running.clear();
+
+    (0..3).for_each(|broker| live.start(broker, &[0, 1, 2]));
+    live.succeeds("publish t later").await;
+    live.succeeds("cluster health").await;
+    live.kill_and_mount(2, &copies.volume(2));
+    let (code, _, error) = run_command(&mut live.command(2, &[0, 1, 2]), "");
+    assert!(code == 75 && error.contains("rolled back"), "{code}: {error}");
+
+    live.running.clear();
+    (0..3).for_each(|broker| live.start(broker, &[0, 1, 2]));
+    live.succeeds("cluster health").await;
+    let records = live.succeeds("consume --topic t --until-end").await;
+    assert!(records.contains("later") && !records.contains("tried"), "{records}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_copy_gives_its_clients_no_address_of_the_original() {
     let mut live = Brokers::formed().await;
     let mut copies = Brokers::new();
@@ -313,6 +342,18 @@ async fn a_broker_that_writes_its_journals_to_a_copy_of_the_archive_is_noticed()
         if output.contains("give all brokers the same endpoint") { Ok(()) } else { Err(output) }
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_alone_is_demoted_is_named() {
+    let brokers = Brokers::archived().await;
+    let settings = brokers.volume(2).with_extension("yaml");
+    let mut file: serde_json::Value =
+        serde_json::from_slice(&fs::read(&settings).unwrap()).unwrap();
+    file["archive"]["demoted"] = true.into();
+    fs::write(settings, file.to_string()).unwrap();
+
+    brokers.has_finding("b2: its settings have demoted").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

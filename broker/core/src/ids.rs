@@ -56,8 +56,8 @@ pub struct ReplicaPlacement {
     pub broker: BrokerId,
 }
 
-/// Age of a broker's data: the number of starts in the upper 32 bits, and the number of marks since
-/// the last start in the lower ones.
+/// Age of a broker's data: the number of starts in the upper 32 bits, and in the lower ones a number
+/// that rises with each mark since the last start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Incarnation(pub u64);
 
@@ -67,7 +67,7 @@ impl Incarnation {
         self.0 >> 32
     }
 
-    /// The incarnation of the next start.
+    /// The lowest incarnation of the next start.
     pub fn next_start(self) -> Self {
         Self(self.start().saturating_add(1).min(u64::from(u32::MAX)) << 32)
     }

@@ -18,7 +18,7 @@ pub struct PeerAddresses {
 
 impl PeerAddresses {
     /// Lets the configured `peers` replace the `stored` addresses if they are newer, which they are if
-    /// they know that this broker has moved. It may run on a copy of a volume, and the original cluster
+    /// they know that this broker has moved, or leave it out and have all moved, too. It may run on a copy of a volume, and the original cluster
     /// at the stored addresses would take it for its member. If all peers have moved, the members
     /// that are not among them have no address until they call.
     ///
@@ -32,13 +32,13 @@ impl PeerAddresses {
         left: &BTreeSet<String>,
     ) -> BTreeSet<String> {
         let configured = |name: &str| peers.iter().find(|(of, _)| of == name).map(|(_, at)| at);
+        let has_stayed = |member: &Broker| configured(&member.name) == Some(&member.peer_address);
+        let are_all_new = !peers.is_empty() && !stored.brokers.values().any(has_stayed);
         let has_moved = stored.broker_named(&me.name).is_some_and(|before| {
             before.peer_address != me.peer_address
-                && configured(&me.name).is_some_and(|at| *at != before.peer_address)
+                && configured(&me.name).map_or(are_all_new, |at| *at != before.peer_address)
         });
-
-        let has_stayed = |member: &Broker| configured(&member.name) == Some(&member.peer_address);
-        let have_all_moved = has_moved && !stored.brokers.values().any(has_stayed);
+        let have_all_moved = has_moved && are_all_new;
 
         let replacement = |member: &Broker| {
             let old = &member.peer_address;
@@ -117,6 +117,17 @@ mod tests {
         assert_eq!(restarted.begin(&me, &peers, &stored, &left), ["live-2".to_owned()].into());
         assert_eq!(restarted.of(&other), "copy-2");
         assert!(restarted.is_outdated(&other) && !restarted.is_outdated(&me));
+    }
+
+    #[test]
+    fn a_copy_whose_peers_leave_it_out_avoids_the_original() {
+        let live = [broker(1, "live-1"), broker(2, "live-2")];
+        let stored = MetadataState::form("c", &live);
+        let addresses = PeerAddresses::default();
+
+        let peers = [("b2".into(), "copy-2".into())];
+        addresses.begin(&broker(1, "copy-1"), &peers, &stored, &BTreeSet::new());
+        assert_eq!(addresses.of(&live[1]), "copy-2");
     }
 
     #[test]

@@ -418,10 +418,12 @@ fn mistakes_that_found_something_pass() {
     world.settle();
     world.err(&[Mistake::Replicas, Mistake::UnmountedVolumes]);
 
-    // A volume returns after an empty disk has taken its name.
-    let mut world = World::new(217, 5, 3).varied().with_shards(ShardCount::Fixed(1));
-    world.settle();
-    world.err(&[Mistake::OldVolume, Mistake::UnmountedVolumes]);
+    // A volume returns after an empty disk has taken its name. That disk asks while a reduction is proposed.
+    for (seed, first) in [(217, Mistake::OldVolume), (4_467, Mistake::Replicas)] {
+        let mut world = World::new(seed, 5, 3).varied().with_shards(ShardCount::Fixed(1));
+        world.settle();
+        world.err(&[first, Mistake::UnmountedVolumes]);
+    }
 }
 
 /// Returns the reasons for which partitions have moved.

@@ -10,12 +10,13 @@
 //! | [`Startup::Asking`] | The others are asked which incarnation of this broker they know. |
 //! | [`Startup::Recording`] | They know no newer one. The next one is being written and synced. |
 //! | [`Startup::TakingPart`] | The broker votes and appends. |
-//! | [`Startup::RolledBack`] | A broker knows a newer one. This data is never used again. |
+//! | [`Startup::RolledBack`] | A broker knows a newer one, or one of another copy. This data is never used again. |
 //!
 //! An incarnation is on the broker's own disk before another broker learns of it, and only then in
 //! the metadata. A crash between these steps leaves the broker's own number the highest, so a
 //! healthy broker never appears to be rolled back.
 
+use super::lineage::{self, Lineage};
 use crate::effects::{Alarm, Effects, Round};
 pub use crate::effects::{IncarnationAnswer, IncarnationQuery, Startup};
 use crate::hash::mix;
@@ -138,6 +139,9 @@ pub(super) struct Guard {
     startup: Startup,
     /// Incarnation of this broker's data, on its disk.
     own: Incarnation,
+    lineage: Lineage,
+    /// Whether this data has run apart from the cluster, so that it knows other copies of the brokers.
+    is_forked: bool,
     /// See [`IdOrigin::Outgrown`].
     is_outgrown: bool,
     /// Whether a configured peer is no member in this broker's metadata, and so may have joined later.
@@ -180,10 +184,12 @@ impl Guard {
         let is_outgrown = origin == IdOrigin::Outgrown;
         let stored = incarnations.iter().find(|(b, _)| *b == me && !is_outgrown);
         let own = stored.map_or(Incarnation::default(), |(_, i)| *i);
-        let newest = incarnations.iter().copied().filter(|(b, _)| *b != me).collect();
+        let is_other = |(b, _): &(BrokerId, Incarnation)| *b != me && !lineage::is_row(*b);
+        let newest = incarnations.iter().copied().filter(is_other).collect();
+        let lineage = Lineage::of(incarnations);
         let fresh = origin == IdOrigin::ThisProcess && empty && own == Incarnation::default();
         let startup = if fresh { Startup::TakingPart } else { Startup::Asking };
-        Self { me, startup, own, is_outgrown, nonce: mix(seed), newest, ..Self::default() }
+        Self { me, startup, own, lineage, is_outgrown, nonce: mix(seed), newest, ..Self::default() }
     }
 
     pub(super) fn startup(&self) -> Startup {
@@ -201,7 +207,7 @@ impl Guard {
 
     /// Adds the next start to the writes.
     pub(super) fn record_start(&mut self, ops: &mut Vec<WriteOp>) {
-        let incarnation = self.own.next_start();
+        let incarnation = self.lineage.begin_start(self.own, self.nonce, ops);
         ops.push(WriteOp::Incarnation { broker: self.me, incarnation });
         self.writing = Some((0, incarnation));
     }
@@ -271,6 +277,12 @@ impl Guard {
         }
         self.judged_tick = tick;
 
+        // Every broker then takes this data for an old copy, without comparing lineages.
+        if self.knows_other_copy(meta) {
+            self.is_forked = true;
+            self.own = Incarnation::default();
+        }
+
         let waited = tick >= WAIT_TICKS;
         let members: Vec<BrokerId> = members(meta).collect();
         let replicas = meta.assignment(METADATA_GROUP).into_iter().flat_map(|at| &at.replicas);
@@ -300,6 +312,14 @@ impl Guard {
             }
         }
         out.startup = Some(self.startup);
+    }
+
+    /// Returns true if an answer has an earlier incarnation that this data never had. After an
+    /// accepted loss, those from before it no longer count.
+    fn knows_other_copy(&self, meta: &MetadataState) -> bool {
+        let counted = Incarnation(meta.losses.last().map_or(1, |loss| loss.incarnation))..=self.own;
+        let mut known = self.answers.values().map(|answer| answer.newest);
+        known.any(|known| counted.contains(&known) && self.lineage.excludes(known))
     }
 
     /// Makes this the copy of the guard of the first shard, which alone asks and decides.
@@ -416,7 +436,8 @@ impl Guard {
         out: &mut Effects,
     ) -> IncarnationAnswer {
         let recorded = Incarnation(meta.broker(from).map_or(0, |b| b.incarnation));
-        let newest = self.newest.get(&from).copied().unwrap_or_default().max(recorded);
+        let known = self.newest.get(&from).copied().unwrap_or_default().max(recorded);
+        let newest = if self.is_forked { Incarnation::default() } else { known };
         if newest > query.incarnation && !self.rolled_back.contains(&from) {
             let data = query.incarnation;
             out.alarms.push(Alarm::RolledBack { broker: from, data, newest });

@@ -23,7 +23,7 @@
 //! | `coordinators.rs` | requests and deadlines of consumer groups |
 //! | `transactions.rs` | requests about transactions, and the messages of their channels |
 //! | `volatile.rs`, `memory_topics.rs` | the replicas of memory topics, and their memory |
-//! | `incarnation.rs`, `outgrown.rs` | the guard against rolled-back volumes |
+//! | `incarnation.rs`, `lineage.rs`, `outgrown.rs` | the guard against rolled-back volumes |
 //! | `replacement.rs` | whether the cluster can give up the data of a broker |
 //! | `shards.rs`, `handoffs.rs`, `vitals.rs`, `held_rounds.rs` | several nodes as one broker |
 //!
@@ -46,6 +46,7 @@ mod handoffs;
 mod held_rounds;
 pub mod incarnation;
 mod leaders;
+mod lineage;
 mod liveness;
 mod maintenance;
 mod memory_topics;

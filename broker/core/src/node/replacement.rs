@@ -1,7 +1,7 @@
 //! Decides whether the cluster can give up the data of a broker. Its id is lost for good then, and
 //! so is its vote in every group.
 
-use crate::ids::{BrokerId, RaftGroupId};
+use crate::ids::{BrokerId, METADATA_GROUP, RaftGroupId};
 use crate::machine::metadata::state::Phase;
 use crate::node::Node;
 use crate::node::controller::group_that_needs;
@@ -24,13 +24,16 @@ pub enum JoinRefusal {
          topic or accept the loss"
     )]
     Needed { name: String, group: String },
+    /// A change that is under way, such as fewer replicas, may make the member's data needed.
+    #[error("the metadata is being changed; retry")]
+    Changing,
 }
 
 impl Node {
     /// Checks that a broker with an empty disk may take a name.
     ///
     /// # Errors
-    /// If a member has that name, and runs or is needed.
+    /// If a member has that name, and runs or may be needed.
     pub fn check_join(&self, name: &str) -> Result<(), JoinRefusal> {
         let member = self.meta.broker_named(name).filter(|old| old.phase() != Phase::Expected);
         let Some(id) = member.map(|old| BrokerId(old.id)) else { return Ok(()) };
@@ -40,7 +43,9 @@ impl Node {
         }
 
         let Some(group) = self.group_needing(id, |other| self.has_just_run(other)) else {
-            return Ok(());
+            let is_changing =
+                self.group(METADATA_GROUP).is_some_and(|at| at.applied() < at.last_index());
+            return if is_changing { Err(JoinRefusal::Changing) } else { Ok(()) };
         };
         let group = match self.meta.topic_of(group).zip(self.meta.assignment(group)) {
             Some((topic, at)) => format!("partition {} of {}", at.partition, topic.name),

@@ -5,6 +5,8 @@
 //! |---|---|
 //! | `identity` | `weir_peer::formation::Identity` as protobuf |
 //! | `incarnation/` ‖ broker u64 | CRC-32C u32 of key and rest ‖ incarnation u64 |
+//!
+//! The 64 highest ids are no brokers. They have the bounds of this broker's recent starts.
 
 use super::state::{seal, unseal};
 use super::u64_at;

@@ -17,10 +17,10 @@ pub struct PeerAddresses {
 }
 
 impl PeerAddresses {
-    /// Lets the configured `peers` replace the `stored` addresses if they are newer, which they are if
-    /// they know that this broker has moved, or leave it out and have all moved, too. It may run on a copy of a volume, and the original cluster
-    /// at the stored addresses would take it for its member. If all peers have moved, the members
-    /// that are not among them have no address until they call.
+    /// Lets the configured `peers` replace the `stored` addresses if this broker has moved. It may run
+    /// on a copy of a volume, and the original cluster would take it for its member. The peers must
+    /// know of the move: they name its new address, or else only new ones. If all are new, the
+    /// members that are not among them have no address until they call.
     ///
     /// Returns the replaced addresses. The next start must get them as `left`, because the metadata
     /// may no longer show the move.

@@ -26,6 +26,7 @@ use crate::limits::FULL_MESH_BROKERS_MAX;
 use crate::machine::metadata::command::{Command, CommandKind, SetIncarnation};
 use crate::machine::metadata::state::{MetadataState, Phase};
 use crate::storage::WriteOp;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Which process has received a broker's id, and so how old its data may be.
@@ -277,21 +278,28 @@ impl Guard {
         }
         self.judged_tick = tick;
 
-        // Every broker then takes this data for an old copy, without comparing lineages.
-        if self.knows_other_copy(meta) {
-            self.is_forked = true;
-            self.own = Incarnation::default();
-        }
-
         let waited = tick >= WAIT_TICKS;
         let members: Vec<BrokerId> = members(meta).collect();
+
+        let disputes = |answer: &IncarnationAnswer| self.is_of_other_copy(answer, meta);
+        let disputing = Vec::from_iter(self.answers.values().filter(|answer| disputes(answer)));
+        let mut answers = Cow::Borrowed(&self.answers);
+        if disputing.iter().any(|at| at.takes_part) || 2 * disputing.len() > members.len() {
+            // Every broker then takes this data for an old copy, without comparing lineages.
+            self.is_forked = true;
+            self.own = Incarnation::default();
+        } else if !disputing.is_empty() {
+            // These answers may themselves come from copies, so they neither confirm nor refute.
+            answers.to_mut().retain(|_, answer| !disputes(answer));
+        }
+
         let replicas = meta.assignment(METADATA_GROUP).into_iter().flat_map(|at| &at.replicas);
         let voters =
             Vec::from_iter(replicas.filter(|at| !at.learner).map(|at| BrokerId(at.broker)));
         // Old copies of all earlier members would confirm each other. A later one needs time to call.
         let awaits_peer =
             self.has_unknown_peer && !waited && !self.answers.values().any(|at| at.takes_part);
-        match judge(self.me, self.own, meta.version, &members, &voters, &self.answers, waited) {
+        match judge(self.me, self.own, meta.version, &members, &voters, &answers, waited) {
             Judgement::Wait => return,
             Judgement::Newest if self.is_outgrown => return,
             Judgement::Newest if awaits_peer => return,
@@ -316,10 +324,9 @@ impl Guard {
 
     /// Returns true if an answer has an earlier incarnation that this data never had. After an
     /// accepted loss, those from before it no longer count.
-    fn knows_other_copy(&self, meta: &MetadataState) -> bool {
+    fn is_of_other_copy(&self, answer: &IncarnationAnswer, meta: &MetadataState) -> bool {
         let counted = Incarnation(meta.losses.last().map_or(1, |loss| loss.incarnation))..=self.own;
-        let mut known = self.answers.values().map(|answer| answer.newest);
-        known.any(|known| counted.contains(&known) && self.lineage.excludes(known))
+        counted.contains(&answer.newest) && self.lineage.excludes(answer.newest, self.own)
     }
 
     /// Makes this the copy of the guard of the first shard, which alone asks and decides.
@@ -632,6 +639,34 @@ mod tests {
         guard.add_answer(BrokerId(2), naming(8, &[5, 2]), &mut out);
         guard.decide(&meta, 2 * ALARM_TICKS, &mut Vec::new(), &mut out);
         assert_eq!(guard.startup(), Startup::Recording);
+    }
+
+    #[test]
+    fn only_a_running_broker_or_a_majority_proves_that_the_data_has_run_apart() {
+        let meta =
+            MetadataState::form("c", &[1, 2, 3].map(|id| Broker { id, ..Default::default() }));
+        let (copied, mut ops) = (Incarnation::default().next_start(), Vec::new());
+        let own = Lineage::default().begin_start(copied, 7, &mut ops);
+        let mut stored = vec![(ME, own)];
+        for op in ops {
+            let WriteOp::Incarnation { broker, incarnation } = op else { unreachable!() };
+            stored.push((broker, incarnation));
+        }
+
+        let startup = |answers: &[IncarnationAnswer]| {
+            let mut guard = Guard::open(ME, &stored, false, IdOrigin::EarlierProcess, 0);
+            for (from, answer) in (2..).map(BrokerId).zip(answers) {
+                guard.add_answer(from, answer.clone(), &mut Effects::default());
+            }
+            guard.decide(&meta, WAIT_TICKS, &mut Vec::new(), &mut Effects::default());
+            guard.startup()
+        };
+        let other = |takes_part| answer(copied.next_mark().0, takes_part);
+
+        assert_eq!(startup(&[other(false)]), Startup::Asking);
+        assert_eq!(startup(&[other(false), answer(own.0, false)]), Startup::Recording);
+        assert!(matches!(startup(&[other(true)]), Startup::RolledBack { .. }));
+        assert!(matches!(startup(&[other(false), other(false)]), Startup::RolledBack { .. }));
     }
 
     #[test]

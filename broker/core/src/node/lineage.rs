@@ -42,11 +42,14 @@ impl Lineage {
     }
 
     /// Returns true if the data has certainly not passed through an incarnation that is not newer
-    /// than its own.
-    pub(super) fn excludes(&self, known: Incarnation) -> bool {
+    /// than its `own`.
+    pub(super) fn excludes(&self, known: Incarnation, own: Incarnation) -> bool {
         let bound = |bound| self.0.get(&row(bound, known)).filter(|at| at.start() == known.start());
-        bound(Bound::First).is_some_and(|first| known < *first)
-            || bound(Bound::Last).is_some_and(|last| known > *last)
+        let last = bound(Bound::Last).copied().unwrap_or(own);
+
+        // After an accepted loss of writes, an earlier version repeats a start from its lowest mark.
+        let first = bound(Bound::First).filter(|first| **first <= last);
+        known > last || first.is_some_and(|first| known < *first)
     }
 
     /// Returns the incarnation of a start after `own`, and adds the bounds to the writes.
@@ -108,7 +111,7 @@ mod tests {
         }
 
         fn is_refused_by(&self, known: Incarnation) -> bool {
-            known > self.own || self.lineage().excludes(known)
+            known > self.own || self.lineage().excludes(known, self.own)
         }
     }
 
@@ -132,6 +135,18 @@ mod tests {
             }
             prop_assert!(volume.passed.iter().all(|known| !volume.is_refused_by(*known)));
         }
+    }
+
+    #[test]
+    fn a_start_that_an_earlier_version_has_repeated_is_not_another_copy() {
+        let mut volume = Volume::default();
+        (1..3).for_each(|random| volume.run(random, 0));
+        volume.own = Incarnation(volume.own.start() << 32);
+        let repeated = volume.own;
+        assert!(!volume.is_refused_by(repeated));
+
+        volume.run(3, 0);
+        assert!(!volume.is_refused_by(repeated));
     }
 
     #[test]

@@ -47,6 +47,8 @@ pub(super) const LOST_ANNOTATION: &str = "weir.dev/lost";
 pub(super) const OUTDATED_ANNOTATION: &str = "weir.dev/outdated";
 /// Annotation of a volume claim with the keys that it has from `spec.storage.metadata`.
 pub(super) const KEYS_ANNOTATION: &str = "weir.dev/metadata-keys";
+/// Label of a pod beyond `spec.brokers`, which leaves it out of the spread of the others.
+pub(super) const SURPLUS_LABEL: &str = "weir.dev/surplus";
 /// Label with the name of an exposed listener on the Services of single brokers.
 pub(super) const LISTENER_LABEL: &str = "weir.dev/listener";
 /// Annotation of the StatefulSet with the `spec.storage` for which it was created. Its template may

@@ -4,9 +4,8 @@ use super::claim_owner::is_of_weir;
 use super::names::{
     ACCESS_ANNOTATION, CONTAINER, FILES_ANNOTATION, FILES_VOLUME, LOST_ANNOTATION, Names,
     OUTDATED_ANNOTATION, REMOVED_ANNOTATION, REPLACED_ANNOTATION, REPLACEMENT_ANNOTATION,
-    STORAGE_ANNOTATION,
+    STORAGE_ANNOTATION, SURPLUS_LABEL,
 };
-use super::surplus::SURPLUS_LABEL;
 use crate::brokers::ClusterSnapshot;
 use crate::reason::Blocked;
 use k8s_openapi::api::apps::v1::StatefulSet;

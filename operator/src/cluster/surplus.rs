@@ -1,7 +1,7 @@
 //! Leaves the pods beyond `spec.brokers` out of the spread over zones and nodes. If the spare broker
 //! of a replacement counted, the successor could get any zone, and its own might stay empty.
 
-use super::names::Names;
+use super::names::{Names, SURPLUS_LABEL};
 use super::seen::{PodSeen, Seen};
 use super::{ClusterError, kube};
 use crate::context::Context;
@@ -11,10 +11,7 @@ use kube::Api;
 use kube::api::{Patch, PatchParams};
 use serde_json::json;
 
-/// Label of such a pod. A selector of ordinals would roll all pods whenever `spec.brokers` changes.
-pub(super) const SURPLUS_LABEL: &str = "weir.dev/surplus";
-
-/// Returns the selector of the pods that stay.
+/// Returns the selector of the pods that stay. One of ordinals would roll them whenever their number changes.
 pub(super) fn others(names: &Names) -> LabelSelector {
     let lacks_label = LabelSelectorRequirement {
         key: SURPLUS_LABEL.to_owned(),

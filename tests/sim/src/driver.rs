@@ -11,7 +11,7 @@ use weir_core::limits::Limits;
 use weir_core::node::Node;
 use weir_core::node::incarnation::IdOrigin;
 use weir_core::shards::FIRST_SHARD;
-use weir_core::storage::StoreError;
+use weir_core::storage::{StoreError, WriteOp};
 
 impl World {
     /// Starts a broker's process with the data on its disk.
@@ -134,7 +134,8 @@ impl World {
     }
 
     fn begin_round(&mut self, id: BrokerId, shard: usize, round: Round) {
-        self.note(&[id.0, shard as u64, round.id, round.ops.len() as u64, round.sync.into()]);
+        let ops = round.ops.iter().filter(|op| !is_of_lineage(op)).count();
+        self.note(&[id.0, shard as u64, round.id, ops as u64, round.sync.into()]);
         self.work.rounds += 1;
         self.check_checkpoints(id, &round.ops);
         self.check_not_in_memory(id, &round.ops);
@@ -228,4 +229,9 @@ impl World {
             self.check_policies(id);
         }
     }
+}
+
+/// The bounds of a start are stored under the highest ids. They only accompany that start's own row.
+fn is_of_lineage(op: &WriteOp) -> bool {
+    matches!(op, WriteOp::Incarnation { broker, .. } if broker.0 > u64::MAX / 2)
 }

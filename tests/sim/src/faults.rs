@@ -12,6 +12,7 @@ use weir_core::ids::{BrokerId, METADATA_GROUP, ReplicaId};
 use weir_core::machine::metadata::command::{Command, CommandKind, SetPhase};
 use weir_core::machine::metadata::plan::replace_replica;
 use weir_core::machine::metadata::state::{Broker, Phase};
+use weir_core::node::replacement::JoinRefusal;
 use weir_core::storage::Store as _;
 use weir_store::mem::MemStore;
 
@@ -444,13 +445,16 @@ impl World {
             let feature_level_max = LEVEL_MAX.stored();
             let broker = Broker { name: name.clone(), feature_level_max, ..Default::default() };
             let known = meta.broker_named(name);
-            let may_join =
-                self.hosts[&controller].node().is_some_and(|n| n.check_join(name).is_ok());
+            let checked = self.hosts[&controller].node().map(|node| node.check_join(name));
             let asked = Asked::Join(name.clone(), *asked);
             match known {
                 None => self.propose(controller, Asked::Administer, CommandKind::Expect(broker)),
-                Some(_) if may_join => {
+                Some(_) if checked == Some(Ok(())) => {
                     self.propose(controller, asked, CommandKind::Register(broker))
+                }
+                // A change takes moments, and a real broker asks again after this time.
+                Some(_) if checked == Some(Err(JoinRefusal::Changing)) => {
+                    self.joining[at].again_at = self.now + 200;
                 }
                 Some(_) => {}
             }
